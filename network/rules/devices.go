@@ -219,7 +219,7 @@ func (h *Host) recover() error {
 		}
 		h.add(&local{Local: Local{TaskID: id, Address: to4(address).String()}, address: address})
 	}
-	return errors.Join(h.recoverClosed(v4, all), h.recoverClosed(v6, all))
+	return errors.Join(h.recoverClosed(v4, all), h.recoverClosed(v6, all), h.recoverForwardingIPv6())
 }
 
 func (h *Host) recoverClosed(v family, devices []netlink.Link) error {

@@ -68,6 +68,29 @@ func (h *Host) unforwardIPv6() error {
 	})
 }
 
+// recoverForwardingIPv6 finds the devices that an earlier process let forward, if its table is lost.
+// The host would otherwise route between them from now on.
+func (h *Host) recoverForwardingIPv6() error {
+	closed := v6.content(setClosed)
+	if len(h.elements.has[closed]) > 0 || !h.hasHostIPv6() {
+		return nil
+	}
+	return inside(h.cfg.Netns, func() error {
+		if h.isRouter() {
+			return nil
+		}
+		forwardsAll, _ := conf6("all", "forwarding", 1).isSet()
+		devices, err := h.hostDevices()
+		for _, link := range devices {
+			isForced, _ := conf6(link.Attrs().Name, "force_forwarding", 1).isSet()
+			if forwardsAll || isForced {
+				h.elements.put(closed, key{uint32(link.Attrs().Index)}, value{})
+			}
+		}
+		return err
+	})
+}
+
 func (h *Host) canForce() bool {
 	_, err := conf6("all", "force_forwarding", 0).read()
 	return err == nil && !h.cfg.cannotForce

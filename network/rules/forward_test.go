@@ -131,6 +131,34 @@ func TestBridgesKeepSwitching(t *testing.T) {
 	program(t, namespace(t), "nft", "--check", "-f", path)
 }
 
+// The devices that an earlier process let forward are known only from its table.
+func TestHostStaysAHostWithoutTheOldTableOverIPv6(t *testing.T) {
+	for name, cannotForce := range map[string]bool{"this kernel's way": false, "the way of older kernels": true} {
+		t.Run(name, func(t *testing.T) {
+			l := newLab(t, Config{unwatched: true, cannotForce: cannotForce}, (*lab).addLAN)
+			l.flush("b")
+			l.restart("b")
+			l.try("client", "tcp", "10.98.0.9:22", silence)
+			l.allowIPv6("b", false)
+			l.try("client", "tcp", "10.98.0.9:22", silence)
+		})
+	}
+}
+
+// A host may keep its way out in a table that follows the main one, for example as a spare line.
+func TestTasksUseALateRoutingTable(t *testing.T) {
+	l := newLab(t, Config{})
+	within(t, l.at["b"], func() error {
+		router := net.ParseIP(twinOf(t, "10.99.0.100"))
+		late := netlink.NewRule()
+		late.Family, late.Priority, late.Table = familyUnder(t).number(), 40000, 9
+		return errors.Join(netlink.RouteDel(&netlink.Route{Gw: router}), netlink.RouteAdd(&netlink.Route{Table: 9, Gw: router}), netlink.RuleAdd(late))
+	})
+	address(t, l.at["client"], "eth0", "192.0.2.9/32")
+	serve(t, l.at["client"], "far", ":443")
+	l.try("b1", "tcp", "192.0.2.9:443", "far sees 10.99.0.2")
+}
+
 // Without a route, the kernel would answer only a few connections a second, with ICMP.
 func TestCallsWithoutARouteAreReset(t *testing.T) {
 	l := newLab(t, Config{})

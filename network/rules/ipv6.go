@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -128,6 +129,16 @@ func (h *Host) addHostIPv6(link netlink.Link) error {
 	const forever = 1<<32 - 1
 	address := &netlink.Addr{IPNet: ipNet(netip.PrefixFrom(hostIPv6, 128)), Flags: unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE, ValidLft: forever}
 	return ignore(h.rt.AddrAdd(link, address), unix.EEXIST)
+}
+
+// hasHostIPv6 reports whether the VXLAN device has the address hostIPv6.
+func (h *Host) hasHostIPv6() bool {
+	link, err := h.rt.LinkByName(passing)
+	if err != nil {
+		return false
+	}
+	all, _ := h.rt.AddrList(link, netlink.FAMILY_V6) // fails on a kernel without IPv6
+	return slices.ContainsFunc(all, func(a netlink.Addr) bool { return a.IP.Equal(hostIPv6.AsSlice()) })
 }
 
 // givesIPv6 reports whether a task is meant to have an IPv6 address.

@@ -353,11 +353,15 @@ func TestRepairsOverIPv6(t *testing.T) {
 		l.try("b1", "tcp", "10.99.0.1:22", refused)
 	}
 
-	within(t, l.at["b"], func() error { return netlink.XfrmPolicyDel(latchPolicy()) })
-	l.mend("b")
-	l.flush("b")
-	l.try("b1", both, "10.99.0.2:9999", silence)
-	l.restoreTable("b")
+	open := latchPolicy()
+	open.Action = netlink.XFRM_POLICY_ALLOW
+	for _, spoil := range []func(*netlink.XfrmPolicy) error{netlink.XfrmPolicyDel, netlink.XfrmPolicyUpdate} {
+		within(t, l.at["b"], func() error { return spoil(open) })
+		l.mend("b")
+		l.flush("b")
+		l.try("b1", both, "10.99.0.2:9999", silence)
+		l.restoreTable("b")
+	}
 
 	within(t, l.at["b"], func() error {
 		r := netlink.NewRule()

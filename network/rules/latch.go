@@ -70,7 +70,11 @@ func (h *Host) latchInput(present []netlink.Rule, wanted []*netlink.Rule) error 
 	err := inside(h.cfg.Netns, func() error {
 		switch {
 		case len(wanted) > 0:
-			return ignore(netlink.XfrmPolicyAdd(latchPolicy()), unix.EEXIST)
+			// The kernel writes an audit record for each attempt to add a policy, even a failed one.
+			if has, err := netlink.XfrmPolicyGet(latchPolicy()); err == nil && has.Action == netlink.XFRM_POLICY_BLOCK {
+				return nil
+			}
+			return netlink.XfrmPolicyUpdate(latchPolicy())
 		case slices.ContainsFunc(present, func(r netlink.Rule) bool { return r.Protocol == protocolOurs }):
 			return ignore(netlink.XfrmPolicyDel(latchPolicy()), unix.ENOENT)
 		}

@@ -3,6 +3,7 @@ package rules
 import (
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"slices"
 
@@ -19,10 +20,11 @@ import (
 // usualPriority is the priority of Warden's first rule if no other rule is in the way.
 const usualPriority = 7090
 
-// lastPriority is the priority of the rule for packets of tasks that have no route. It follows the
-// kernel's own rules. The kernel would answer such packets with about one ICMP error per second, and
-// most callers would wait. The rule leads them to the filter instead, which sends resets.
-const lastPriority = 32768
+// lastPriority is the priority of the rule for packets of tasks that have no route. The kernel would
+// answer such packets with about one ICMP error per second, and most callers would wait. The rule
+// leads them to the filter instead, which sends resets. It leaves room behind the kernel's own
+// rules, because a host may have its way out there.
+const lastPriority = math.MaxInt32
 
 // These are the priorities of Warden's rules, counted from the first one.
 const (

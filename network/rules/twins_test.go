@@ -27,7 +27,7 @@ var inBothFamilies = []func(*testing.T){
 	// isolation
 	TestEgressList, TestEgressListCutsConnections, TestLongestEgressList, TestPeersOpenNoWayOut, TestNoHostBecomesARouter,
 	TestNothingPassesWithoutTheTable, TestForbiddenConnectionsEndWithTheReload, TestOutdatedTableLeavesNoConnection,
-	TestGuardedPaths, TestBridgesKeepSwitching, TestCallsWithoutARouteAreReset,
+	TestGuardedPaths, TestBridgesKeepSwitching, TestCallsWithoutARouteAreReset, TestTasksUseALateRoutingTable,
 	// other firewalls
 	TestDocker, TestFirewall, TestOperatorsRulesHold, TestOwnedTables, TestEngineBridges,
 	// repairs
