@@ -202,6 +202,7 @@ func TestNetworkCheckJudgesCallsInBothFamilies(t *testing.T) {
 		{"web", "[2001:db8::2]:81", "only the ingress ports", ""},
 		{"direct", "[2001:db8::2]:81", "", "a published port"},
 		{"web", "[2001:db8::22]:80", "addresses that managers know", ""},
+		{"web", "[2001:db8::22]:80", "`wardenctl node update --address-add 2001:db8::22 b`", ""},
 		{"web", "[2001:db8::22]:22", "only the published ports of node b", ""},
 		{"web", "[2001:db8:2::2]:22", "", "--egress open"}, // node a does not believe this address
 		{"vault", outside, "networks are internal", ""},

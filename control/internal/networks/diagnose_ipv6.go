@@ -57,6 +57,15 @@ func reachesPort(zone string, callers []*api.Task, n *api.Node, at netip.Addr, p
 	return n.Zone == zone && (!isElsewhere || (isIngress && isKnown))
 }
 
+// orAddAddress continues a hint with the command that makes managers know the address at, if tasks
+// would then reach the port there.
+func orAddAddress(zone string, n *api.Node, at netip.Addr, p *api.PortConfig) string {
+	if n.Zone != zone || p.Mode == api.PublishMode_PUBLISH_HOST {
+		return ""
+	}
+	return "; or run `wardenctl node update --address-add " + at.String() + " " + n.Hostname + "`"
+}
+
 // lacksDefaultRoute reports whether a node says that it has no default route in the family of to.
 func lacksDefaultRoute(n *api.Node, to netip.Addr) bool {
 	f := families.Of(n)

@@ -117,7 +117,7 @@ func (d *diagnosis) call(s *api.Service, zone *api.Zone, callers []*api.Task, ca
 	case node != nil && ipv6.NAT64.Contains(to):
 		refuse("node", "call an address of the node itself", "tasks do not reach node "+node.Hostname+" through NAT64")
 	case isPublished && to.Is6() && !reachesPort(zone.GetName(), callers, node, to, published):
-		refuse("node", "call an IPv4 address of the node",
+		refuse("node", "call an IPv4 address of the node"+orAddAddress(zone.GetName(), node, to, published),
 			"over IPv6, tasks reach only the ingress ports of their own zone on other nodes, and only at addresses that managers know")
 	case isPublished:
 		if why, hint := d.whyNoIPv6Clients(callee, published); to.Is6() && why != "" {
