@@ -12,7 +12,6 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 	"warden"
-	"warden/internal/netdump"
 )
 
 // tunnelMTU is the MTU of a tunnel over a link with the usual MTU of 1500. passCost is the overhead
@@ -52,45 +51,6 @@ func (h *Host) devices() error {
 	return nil
 }
 
-// forward turns on IP forwarding. If forwarding was off, it stays blocked between the host's
-// existing devices, so that running tasks does not turn the host into a router. Devices that are
-// created later, such as Docker's, are not affected.
-func (h *Host) forward() error {
-	return inside(h.cfg.Netns, func() error {
-		on := sysctl{"ipv4/ip_forward", 1}
-		if is, err := on.isSet(); err != nil || is {
-			return err
-		}
-		all, err := h.hostDevices()
-		if err != nil {
-			return err
-		}
-		for _, link := range all {
-			h.elements.put(setClosed, key{uint32(link.Attrs().Index)}, value{})
-		}
-		if h.isLoaded { // block the traffic before turning forwarding on
-			if err := h.filter.update(h.elements); err != nil {
-				return err
-			}
-		}
-		return on.set()
-	})
-}
-
-// unforward undoes forward, unless new devices have appeared that may need forwarding.
-func (h *Host) unforward(closed map[key]value) error {
-	all, err := h.rt.LinkList()
-	if err != nil || len(closed) == 0 {
-		return err
-	}
-	for _, link := range all {
-		if _, ok := closed[key{uint32(link.Attrs().Index)}]; !ok && !strings.HasPrefix(link.Attrs().Name, ours[:2]) {
-			return nil
-		}
-	}
-	return inside(h.cfg.Netns, sysctl{"ipv4/ip_forward", 0}.set)
-}
-
 func (h *Host) passDevice() error {
 	own := net.IP(to4(h.own.address).AsSlice())
 	mac := passMAC(h.own.number)
@@ -117,6 +77,9 @@ func (h *Host) passDevice() error {
 		if err := h.rt.LinkSetMTU(link, mtu); err != nil {
 			return err
 		}
+	}
+	if err := h.noteClosed(link); err != nil {
+		return err
 	}
 	// On a device without an address, rp_filter drops every packet.
 	if err := h.address(link); err != nil {
@@ -219,26 +182,7 @@ func (h *Host) recover() error {
 		}
 		h.add(&local{Local: Local{TaskID: id, Address: to4(address).String()}, address: address})
 	}
-	return errors.Join(h.recoverClosed(v4, all), h.recoverClosed(v6, all), h.recoverForwardingIPv6())
-}
-
-func (h *Host) recoverClosed(v family, devices []netlink.Link) error {
-	closed, err := netdump.Whole(func() (map[key]value, error) {
-		found := map[key]value{}
-		return found, h.filter.read(v.set(setClosed), func(k key, _ value) { found[k] = value{} })
-	})
-	for k := range closed {
-		// A table that was loaded from a saved ruleset can hold indexes of devices that do not
-		// exist.
-		if hasIndex(devices, k[0]) {
-			h.elements.put(v.content(setClosed), k, value{})
-		}
-	}
-	return ignore(err, unix.ENOENT)
-}
-
-func hasIndex(devices []netlink.Link, index uint32) bool {
-	return slices.ContainsFunc(devices, func(l netlink.Link) bool { return uint32(l.Attrs().Index) == index })
+	return errors.Join(h.recoverClosed(v4, all), h.recoverClosed(v6, all), h.recoverForwarding(), h.recoverForwardingIPv6())
 }
 
 // Attach connects a task to the host's network. netns is the path of the task's network namespace.

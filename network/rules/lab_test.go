@@ -560,7 +560,16 @@ func TestNoHostBecomesARouter(t *testing.T) {
 	defer h.Close()
 	must(t, h.Apply(l.states["b"], network.Delta{}, l.ways))
 	l.try("client", both, "10.98.0.9:22", silence)
-	must(t, h.Remove())
+
+	// The next process does not even find the table.
+	l.hosts["b"] = h
+	h.mu.Lock()
+	must(t, h.filter.remove())
+	h.isLoaded = false
+	h.mu.Unlock()
+	l.restart("b")
+	l.try("client", both, "10.98.0.9:22", silence)
+	must(t, l.hosts["b"].Remove())
 	within(t, l.at["b"], func() error {
 		if is, err := (sysctl{"ipv4/ip_forward", 0}).isSet(); err != nil || !is {
 			t.Errorf("after Remove the host still forwards: %v", err)
