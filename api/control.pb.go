@@ -2596,7 +2596,7 @@ type UpdateNodeRequest struct {
 	Zone string `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`
 	// If unspecified, the role is unchanged.
 	Role Role `protobuf:"varint,6,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
-	// Additional IPv4 addresses of the node's host, to which tasks must not connect.
+	// Additional IP addresses of the node's host, to which tasks must not connect.
 	AddressesAdd []string `protobuf:"bytes,7,rep,name=addresses_add,json=addressesAdd,proto3" json:"addresses_add,omitempty"`
 	// Addresses to remove. Only addresses that an operator added can be removed.
 	AddressesRemove []string `protobuf:"bytes,8,rep,name=addresses_remove,json=addressesRemove,proto3" json:"addresses_remove,omitempty"`

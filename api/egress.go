@@ -126,7 +126,7 @@ func (p *TaskPolicy) EgressWarnings(zone string, was *TaskPolicy, r *UpdateZoneR
 // entriesShown is the number of entries that a warning names.
 const entriesShown = 5
 
-// idleEntries warns of the added entries that let the zone's tasks reach nothing more.
+// idleEntries warns of the added entries that have no effect on the zone's tasks.
 func (p *TaskPolicy) idleEntries(zone string, entries []string) (warnings []string) {
 	added, _ := egress.ParseAll(entries) // Changed has refused malformed entries.
 	var needsList, needsIPv6 bool

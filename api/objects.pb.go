@@ -3931,7 +3931,7 @@ type Node struct {
 	LeafDekGeneration uint64 `protobuf:"varint,23,opt,name=leaf_dek_generation,json=leafDekGeneration,proto3" json:"leaf_dek_generation,omitempty"`
 	// If absent, the node cannot run tasks that have their own network.
 	Network *NodeNetwork `protobuf:"bytes,24,opt,name=network,proto3" json:"network,omitempty"`
-	// Additional IPv4 addresses of the host that operators added.
+	// Additional IP addresses of the host that operators added.
 	// Requires apply version 4.
 	AddedIps []string `protobuf:"bytes,25,rep,name=added_ips,json=addedIps,proto3" json:"added_ips,omitempty"`
 	// The node's unexpired certificates, oldest first.

@@ -49,8 +49,8 @@ func (w *world) changeDefaultZone(t *testing.T, r *api.UpdateZoneRequest) {
 	do[*api.ChangeReply](t, w.Server, "UpdateZone", r)
 }
 
-// wantFamilyFindings compares the findings about routes and IPv6 with patterns. Each has a code, and
-// the parts of a line, separated by "|".
+// wantFamilyFindings compares the findings about routes and IPv6 with patterns. Each has a code,
+// and the parts of a line, separated by "|".
 func wantFamilyFindings(t *testing.T, w *world, want ...string) {
 	t.Helper()
 	kinds := []*finding.Kind{finding.NoWayOut, finding.IPv6Forbidden, finding.IPv6Missing, finding.IPv6Unrouted, finding.AddressOpen, finding.AddressesUnknown}

@@ -20,7 +20,7 @@ func cutPorts(reported []*api.HostPort) (ports []*api.HostPort) {
 	return ports
 }
 
-// cutIPv6 returns a copy of s.Ipv6 whose ports are cut. The result is nil if the task does not run.
+// cutIPv6 returns a copy of s.Ipv6 with cutPorts applied, or nil if the task does not run.
 func cutIPv6(s *api.TaskStatus) *api.TaskIPv6 {
 	if s.GetIpv6() == nil || s.GetState() != api.TaskState_TASK_RUNNING {
 		return nil

@@ -49,9 +49,9 @@ func (p *planner) planNetworks() {
 	}
 }
 
-// checkIPv6 reports each enable_ipv6 that a zone forbids. Managers see only the new networks, and do
-// not know the line. A network that has the setting already gets a warning, so that a zone which
-// turns IPv6 off blocks no deploy.
+// checkIPv6 reports each enable_ipv6 that a zone forbids. Managers check this too, but only for new
+// networks, and cannot name the line of the file. A network that already has the setting gets only
+// a warning, so that forbidding IPv6 in a zone blocks no deploy.
 func (p *planner) checkIPv6(ctx context.Context) error {
 	asks := func(c *networkChange) bool { return specrule.AsksForIPv6(c.request.Options) }
 	if !slices.ContainsFunc(p.networks, asks) {

@@ -112,8 +112,8 @@ func (s *setup) dataPath(ctx context.Context) (path api.DataPath, isKnown bool) 
 	return path, isKnown
 }
 
-// adviseIPv6 names the switch without which the tasks of a host with only IPv6 are cut off. A node
-// cannot ask whether its zone has the switch.
+// adviseIPv6 tells the operator of a host with only IPv6 to allow IPv6 in its zone. It does so even
+// if the zone allows IPv6 already, because a node cannot ask for that setting.
 func (s *setup) adviseIPv6() {
 	host, _ := thisHost()
 	families, _ := rules.HostFamilies()
@@ -125,7 +125,7 @@ func (s *setup) adviseIPv6() {
 		zone = s.zone()
 	}
 	s.say("This host reaches the outside only over IPv6, so its tasks need a zone that allows IPv6. "+
-		"The zone's published ports then answer IPv6 clients on all its nodes. Unless you have done so, run on a manager:\n"+
+		"The zone's published ports then answer IPv6 clients on all its nodes. If the zone does not allow IPv6 yet, run on a manager:\n"+
 		"    wardenctl zone update --ipv6 allow %s", plain(zone))
 }
 

@@ -11,7 +11,7 @@ import (
 // families returns what the host offers to tasks in IPv4 and IPv6. The caller holds rc.mu.
 func (rc *reconciler) families() *api.HostFamilies {
 	f, err := rules.HostFamilies()
-	if err != nil { // The addresses changed while they were listed. The next look reads them again.
+	if err != nil { // The addresses changed while they were listed. Keep the last report.
 		rc.status.mu.Lock()
 		defer rc.status.mu.Unlock()
 		return rc.status.network.GetFamilies()

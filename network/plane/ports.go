@@ -40,7 +40,8 @@ type ports struct {
 	published map[port]bool
 	addresses []netip.Addr // the addresses at which ports are reserved
 	path      api.DataPath
-	// The zone's switch, because a port must be withheld before the rules have IPv6.
+	// allowsIPv6 is the zone's setting, and not Host.HasIPv6, because a port must be withheld
+	// before the rules have IPv6.
 	allowsIPv6 bool
 }
 

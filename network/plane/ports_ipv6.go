@@ -13,9 +13,9 @@ import (
 )
 
 // This file decides who has a published port over IPv6. A program that keeps the whole port keeps
-// it in both families. A program that listens only over IPv6 keeps just its place, so that allowing
-// IPv6 takes no IPv4 client from a service. The node remembers such programs even while the zone
-// forbids IPv6.
+// it in both families. A program that listens only over IPv6 keeps only its IPv6 addresses, so that
+// allowing IPv6 takes no IPv4 client from a service. The node remembers such programs even while
+// the zone forbids IPv6.
 
 // reservation keeps programs from opening a port over IPv6.
 type reservation struct {
@@ -73,8 +73,8 @@ func (p *ports) addressesToReserve() map[port]netip.Addr {
 			addresses[at] = netip.IPv6Unspecified()
 		}
 	}
-	// A program at a single address must be able to open it again. A socket at an address that no
-	// host has lets it do so, and still keeps other programs from [::].
+	// A program at a single address must be able to listen there again. So bind an address that no
+	// host has. That leaves the program's address free, and still keeps other programs from [::].
 	for at := range p.programs.had {
 		if at.address.Is6() && addresses[at.port].IsValid() {
 			addresses[at.port] = ipv6.Hidden
@@ -100,8 +100,8 @@ func claimIPv6(at port, address netip.Addr) (sockets []int, isFree bool) {
 	return []int{s}, !errors.Is(err, unix.EADDRINUSE)
 }
 
-// isLateOverIPv6 reports whether an IPv6 listener gets no place, because a service had the port
-// first. As with IPv4, a server of the system gets a single address that it was able to open.
+// isLateOverIPv6 reports whether an IPv6 listener must yield to a service that had the port first.
+// As with IPv4, a system server keeps a single address at which it was able to listen.
 func (p *ports) isLateOverIPv6(l ready.Listener) bool {
 	at := placeOf(l)
 	_, isHeld := p.heldIPv6[at.port]
@@ -114,7 +114,8 @@ func (p *ports) isOffered(a netip.Addr) bool {
 	return a.Is4() || (p.allowsIPv6 && !a.IsLoopback() && !a.IsLinkLocalUnicast())
 }
 
-// isKeptOverIPv6 reports whether a program that listens keeps IPv6 clients from a service.
+// isKeptOverIPv6 reports whether a program listens on the port at an IPv6 address that a service
+// would otherwise get.
 func (p *ports) isKeptOverIPv6(wanted port) bool {
 	for at, had := range p.programs.had {
 		if at.port == wanted && at.address.Is6() && had.isPresent && p.isOffered(at.address) {

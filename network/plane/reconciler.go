@@ -475,7 +475,7 @@ func (rc *reconciler) watchReady(d network.Delta) {
 	}
 }
 
-// watchIPv6 watches the tasks again that have got or lost their IPv6 address.
+// watchIPv6 tells the readiness watcher which tasks have gained or lost their IPv6 address.
 func (rc *reconciler) watchIPv6() {
 	for id, a := range rc.attached {
 		if a.ipv6 != rc.made.rules.TaskIPv6(id) {

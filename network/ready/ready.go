@@ -44,7 +44,7 @@ import (
 const (
 	silentMax = 5 * time.Second // a task without published ports is ready after this time
 	partTime  = 2 * time.Second // a task that listens has this time to open its other ports
-	ipv6Time  = 5 * time.Second // and this time to open them over IPv6, if the other tasks have
+	ipv6Time  = 5 * time.Second // a task has this time to open the IPv6 ports of its siblings
 	// pauseMin and pauseMax bound the interval between polls. The interval grows while the task
 	// opens no new port.
 	pauseMin = 20 * time.Millisecond
@@ -218,10 +218,11 @@ func (w *Watcher) wait(ctx context.Context, t *watched, p *progress) {
 	}
 }
 
-// judge compares a poll with the other tasks of the service, and returns the report to send, or nil.
+// judge compares a poll with the other tasks of the service, and returns a new report or nil.
 func (w *Watcher) judge(t *watched, p *progress, s sight, age time.Duration) *api.TaskReady {
 	if p.hasAllIPv4() && samePorts(s.ports, p.last.ports) {
-		// Polling goes on only for IPv6, and must not take a reloading server's IPv4 clients.
+		// The task is still polled only because of IPv6. A server that closes its port during a
+		// reload must keep its IPv4 clients.
 		s.silent, s.onlyIPv6 = nil, nil
 	}
 	s.lagsIPv6 = w.siblings.listenOnAny(t.service, true, s.ipv6.GetSilent())
@@ -261,7 +262,7 @@ func (t *watched) sight(g goal) (s sight) {
 		switch {
 		case listensAt(t.address):
 			s.listens = true
-		// The second look at IPv4 is for a socket of both families that has just been opened.
+		// Check IPv4 again, because a socket for both families may have opened meanwhile.
 		case listensAt(ipv6.OfTask(t.address)) && !listensAt(t.address):
 			s.silent, s.onlyIPv6 = append(s.silent, target), append(s.onlyIPv6, target)
 		default:

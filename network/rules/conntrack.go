@@ -287,7 +287,8 @@ func send(cuts []*batch) error {
 	return err
 }
 
-// connection is an entry of the conntrack table. A task has its IPv4 address here in both families.
+// connection is an entry of the conntrack table. Even an IPv6 connection names a task by its IPv4
+// address.
 type connection struct {
 	family family
 	// the addresses of the client and of the actual server

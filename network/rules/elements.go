@@ -208,7 +208,7 @@ func (e *elements) settle() {
 	clear(e.changedWide)
 }
 
-// keep takes over what the given sets of old hold in both families. e must be new.
+// keep takes the given sets from old, in both families. e must be new.
 func (e *elements) keep(old *elements, ids ...int) {
 	for _, set := range ids {
 		e.has[set], e.has[v6.content(set)], e.wide[set] = old.has[set], old.has[v6.content(set)], old.wide[set]

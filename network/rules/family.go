@@ -60,7 +60,7 @@ func (v family) nextHop(a netip.Addr) netip.Addr {
 
 var nextHops = netip.MustParsePrefix("fe80::1:0:0/96")
 
-// only returns r in the family of, and no rule in the other family.
+// only returns the rule r if v equals of, and otherwise nil.
 func (v family) only(of family, r exprs) exprs {
 	if v != of {
 		return nil

@@ -136,8 +136,8 @@ func (h *Host) has(set int, k key) bool {
 	return ok
 }
 
-// hasHost reports whether a set has an address outside the cluster, which a protocol and a port may
-// follow.
+// hasHost reports whether a set holds an address outside the cluster. Pass a protocol and a port
+// if the set's keys have them.
 func (h *Host) hasHost(set int, a netip.Addr, protocolAndPort ...uint32) bool {
 	if a.Is6() {
 		return h.elements.wide[set][wideElement{key: wideKey(a, protocolAndPort...)}]

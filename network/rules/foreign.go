@@ -35,7 +35,8 @@ type placed struct {
 const commentText = "warden"
 
 // foreignTables returns the tables of other programs that filter incoming or forwarded packets.
-// It includes the tables for IPv6 even if tasks have none, because Warden's rules may be left there.
+// It includes the tables for IPv6 even if tasks have none, because Warden's rules may be left
+// there.
 func (f *filter) foreignTables() (all []*foreignTable, err error) {
 	for _, family := range []nftables.TableFamily{forIPv4, forIPv6, forBoth} {
 		tables := map[string]*foreignTable{}

@@ -76,7 +76,7 @@ func arrangedTable(t *testing.T, hasIPv6 bool, table, chains string) {
 	arranged(t, hasIPv6, "table "+table+" {\n"+chains+"\n}\n", []string{"nft", "-f"}, []string{"nft", "-s", "list", "ruleset"})
 }
 
-// TestOpeningsForBothFamilies is like TestOpenings, for inet tables on a node whose tasks have IPv6.
+// TestOpeningsForBothFamilies is like TestOpenings, for inet tables while tasks have IPv6.
 func TestOpeningsForBothFamilies(t *testing.T) {
 	const added, gone, drops, accepts = pairAdded, pairGone, forwardDrops, forwardAccepts
 	const four, six = "meta nfproto ipv4 ", "meta nfproto ipv6 "

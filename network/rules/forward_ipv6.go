@@ -16,7 +16,7 @@ import (
 //
 // Since Linux 6.17, force_forwarding lets one device forward without these effects. On older
 // kernels, Warden sets all.forwarding, which alone decides whether packets are forwarded. It then
-// puts the setting of each device back, which decides whether the device acts as a router's.
+// restores the setting of each device, which decides only whether the device behaves as a router.
 
 func conf6(device, name string, value int) sysctl {
 	return sysctl{"ipv6/conf/" + device + "/" + name, value}
@@ -53,7 +53,7 @@ func (h *Host) forwardIPv6() error {
 	return nil
 }
 
-// unforwardIPv6 undoes forwardIPv6, also that of an earlier process.
+// unforwardIPv6 undoes forwardIPv6, even if an earlier process called it.
 func (h *Host) unforwardIPv6() error {
 	if len(h.elements.has[v6.content(setClosed)]) == 0 {
 		return nil
@@ -68,8 +68,8 @@ func (h *Host) unforwardIPv6() error {
 	})
 }
 
-// recoverForwardingIPv6 finds the devices that an earlier process let forward, if its table is lost.
-// The host would otherwise route between them from now on.
+// recoverForwardingIPv6 finds the devices that an earlier process let forward, if its table is
+// lost. The host would otherwise route between them from now on.
 func (h *Host) recoverForwardingIPv6() error {
 	closed := v6.content(setClosed)
 	if len(h.elements.has[closed]) > 0 || !h.hasHostIPv6() {
@@ -96,8 +96,8 @@ func (h *Host) canForce() bool {
 	return err == nil && !h.cfg.cannotForce
 }
 
-// isRouter reports whether another program has turned forwarding on. A write to the setting of all
-// devices also changes their default, which only setForwardingForAll puts back.
+// isRouter reports whether another program has turned forwarding on. A write to all.forwarding also
+// changes default.forwarding, and only setForwardingForAll restores that setting.
 func (h *Host) isRouter() bool {
 	all, _ := conf6("all", "forwarding", 0).read()
 	byDefault, _ := conf6("default", "forwarding", 0).read()

@@ -59,8 +59,8 @@ func (l *lab) addLAN() {
 	within(l, l.at["client"], func() error { return routeTo(twinOf(l, "10.98.0.0/24"), twinOf(l, "10.99.0.2")) })
 }
 
-// The host stays a host, with both ways of forwarding: it keeps and renews its advertised route, and
-// forwards nothing between its own devices.
+// With either way of forwarding, the host does not become a router: it keeps and renews its
+// advertised route, and forwards nothing between its own devices.
 func TestHostStaysAHostOverIPv6(t *testing.T) {
 	for name, cannotForce := range map[string]bool{"this kernel's way": false, "the way of older kernels": true} {
 		t.Run(name, func(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 // family's spot could then let the other family skip the operator's rules. So this file traces each
 // family on its own, and Warden's rules name a family unless both spots are the same.
 
-// The packets that a table or a rule applies to.
+// These constants say which packets a table or a rule applies to.
 const (
 	forIPv4 = nftables.TableFamilyIPv4
 	forIPv6 = nftables.TableFamilyIPv6

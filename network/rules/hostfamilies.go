@@ -31,7 +31,7 @@ func HostFamilies() (*api.HostFamilies, error) {
 	return &api.HostFamilies{RoutesIpv4: RoutesTo(internet4), RoutesIpv6: RoutesTo(internet6), Ipv6Ips: families.Texts(ips)}, nil
 }
 
-// RoutesTo reports whether the host has a way to an address outside the cluster. The kernel's
+// RoutesTo reports whether the host has a route to an address outside the cluster. The kernel's
 // lookup also follows the policy rules of a VPN.
 func RoutesTo(to netip.Addr) bool {
 	found, err := netlink.RouteGet(to.AsSlice())

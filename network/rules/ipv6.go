@@ -22,16 +22,16 @@ import (
 // not give the host's own programs a route.
 var hostIPv6 = netip.MustParseAddr("fd77:6172:6465:6e01::2")
 
-// modulesPause is how long a failed trial of the kernel's modules counts.
+// modulesPause is how long a host that lacks the modules for IPv6 waits before it tries them again.
 const modulesPause = time.Minute
 
 // ipv6State is what a Host knows about IPv6 on its host.
 type ipv6State struct {
 	obstacle   api.IPv6Obstacle
 	hasModules bool
-	tried      time.Time // when hasModules was last found out
-	// isSettled is true if the devices of tasks agree with filter.hasIPv6. At first they are as an
-	// earlier process has left them.
+	tried      time.Time // when the modules were last tried
+	// isSettled is true if the devices of tasks agree with filter.hasIPv6. It starts as false,
+	// because an earlier process may have left the devices in either state.
 	isSettled bool
 }
 
@@ -162,7 +162,8 @@ func (h *Host) switchTaskEnd(rt *netlink.Handle, l *local, link netlink.Link) er
 }
 
 // addTaskIPv6 gives a task its IPv6 address and default route, if it is meant to have them. It
-// returns no error, because a task that may change its device must keep IPv4. Mend tries again.
+// returns no error, because a task that has broken IPv6 on its own device must still get IPv4. Mend
+// tries again.
 func (h *Host) addTaskIPv6(rt *netlink.Handle, l *local, link netlink.Link) {
 	if !h.givesIPv6(l) {
 		return
@@ -172,8 +173,8 @@ func (h *Host) addTaskIPv6(rt *netlink.Handle, l *local, link netlink.Link) {
 	l.hasIPv6 = errors.Join(rt.AddrReplace(link, address), rt.NeighSet(next), rt.RouteReplace(route)) == nil
 }
 
-// taskIPv6 returns the IPv6 address and the default route of a task. Nothing probes the paths out of
-// the cluster, so the route has no large MTU unless the operator has chosen one.
+// taskIPv6 returns the IPv6 address and the default route of a task. Nothing probes the paths out
+// of the cluster, so the route has no large MTU unless the operator has chosen one.
 func (h *Host) taskIPv6(l *local, link netlink.Link) (*netlink.Addr, *netlink.Route) {
 	address := &netlink.Addr{IPNet: ipNet(ipv6.Embed(ipv6.Tasks, single(l.address))), Flags: unix.IFA_F_NODAD}
 	route := &netlink.Route{LinkIndex: link.Attrs().Index, Gw: v6.nextHop(netip.AddrFrom4(gateway)).AsSlice()}

@@ -27,8 +27,8 @@ import (
 // has no latch.
 //
 // The program also drops all protocols that no table sees, except ARP. That includes IPv6, unless
-// the device carries it. The sysctl disable_ipv6 is not enough, because a write to net.ipv6.conf.all
-// changes it on every device.
+// the device carries it. The sysctl disable_ipv6 is not enough, because a write to
+// net.ipv6.conf.all changes it on every device.
 
 func latchProgram(carriesIPv6 bool) []instruction {
 	const ipv4, ipv6, arp = 0x0008, 0xdd86, 0x0608 // EtherTypes, as a little-endian machine loads them
@@ -70,7 +70,7 @@ func (h *Host) latchInput(present []netlink.Rule, wanted []*netlink.Rule) error 
 	err := inside(h.cfg.Netns, func() error {
 		switch {
 		case len(wanted) > 0:
-			// The kernel writes an audit record for each attempt to add a policy, even a failed one.
+			// The kernel writes an audit record even for a failed attempt to add a policy.
 			if has, err := netlink.XfrmPolicyGet(latchPolicy()); err == nil && has.Action == netlink.XFRM_POLICY_BLOCK {
 				return nil
 			}

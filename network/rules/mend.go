@@ -53,8 +53,8 @@ func (h *Host) findings() ([]*api.NetworkFinding, error) {
 	return append(all, h.overlapFindings()...), nil
 }
 
-// mendTasks recreates or reconfigures the missing and broken devices of tasks. It skips a task whose
-// namespace is gone, because that task has ended and Detach will clean it up.
+// mendTasks recreates or reconfigures the missing and broken devices of tasks. It skips a task
+// whose namespace is gone, because that task has ended and Detach will clean it up.
 func (h *Host) mendTasks(ctx context.Context) error {
 	all, err := h.rt.LinkList()
 	if err != nil {

@@ -103,9 +103,9 @@ func (h *Host) policy() (err error) {
 	return err
 }
 
-// setPolicy makes Warden's rules in a family equal to those that wanted returns for the kernel's
-// present rules. It adds rules from the front, and then deletes rules from the back, so that every
-// packet keeps its route while the rules move.
+// setPolicy replaces Warden's rules in a family with the result of wanted, which gets all of the
+// kernel's present rules. It adds rules from the front, and then deletes rules from the back, so
+// that every packet keeps its route while the rules move.
 func (h *Host) setPolicy(v family, wanted func(all []netlink.Rule) []*netlink.Rule) error {
 	all, err := h.rt.RuleList(v.number())
 	if err != nil && !(v == v6 && errors.Is(err, unix.EAFNOSUPPORT)) {

@@ -55,7 +55,7 @@ type routes struct {
 	changed map[route]bool
 	passers map[uint32]uint32 // the number of each other node, by its address in the pools
 	moved   map[uint32]bool   // the keys of passers that were added, changed or removed
-	hasIPv6 bool              // has also holds the IPv6 routes that mirror derives
+	hasIPv6 bool              // mirror adds IPv6 routes to the field has
 }
 
 func newRoutes() *routes {
@@ -88,7 +88,7 @@ func (r *routes) unset(at route) {
 }
 
 // mirror derives an IPv6 route from an IPv4 route. Of tableNodes, IPv6 needs only the routes to
-// local tasks, because the tunnels do not carry it.
+// local tasks, because the tunnels carry only IPv4.
 func (r *routes) mirror(at route) {
 	if !r.hasIPv6 {
 		return
@@ -505,8 +505,8 @@ func (h *Host) ownRoutes(of ...family) (all []netlink.Route, err error) {
 	return all, err
 }
 
-// removeRoutes deletes all of Warden's routes and policy rules. The IPv6 routes have gone with their
-// devices.
+// removeRoutes deletes all of Warden's routes and policy rules. The IPv6 routes have gone with
+// their devices.
 func (h *Host) removeRoutes() error {
 	all, err := h.ownRoutes(v4)
 	for _, r := range all {

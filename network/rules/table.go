@@ -82,8 +82,8 @@ func (f *filter) close() {
 	}
 }
 
-// load replaces Warden's tables completely. If the kernel rejects them, load retries without the table
-// flags and without conntrack zones.
+// load replaces Warden's tables completely. If the kernel rejects them, load retries without the
+// table flags and without conntrack zones.
 func (f *filter) load(own [4]byte, e *elements) error {
 	if !f.isBlind {
 		if err := inside(f.netns, func() error {

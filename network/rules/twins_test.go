@@ -42,8 +42,8 @@ func TestOverIPv6(t *testing.T) {
 	}
 }
 
-// familyUnder returns the family in which a test's lab calls. It is IPv6 if the test has OverIPv6 in
-// its name, or in that of a parent.
+// familyUnder returns the family in which a test's lab calls. It is IPv6 if the test has OverIPv6
+// in its name, or in that of a parent.
 func familyUnder(t testing.TB) family {
 	if strings.Contains(t.Name(), "OverIPv6") {
 		return v6
@@ -90,8 +90,8 @@ func withTwin(t testing.TB, text string) []string {
 	return slices.Compact([]string{text, twinOf(t, text)})
 }
 
-// answerOf returns the answer that is due if a call to the address goes to its twin. A caller from
-// the cluster then has another address.
+// answerOf returns the expected answer if a call to the address goes to its twin. The server then
+// sees another address for a caller from the cluster.
 func answerOf(t testing.TB, to, want string) string {
 	server, caller, isAnswer := strings.Cut(want, " sees ")
 	if !isAnswer || twinOf(t, to) == to {

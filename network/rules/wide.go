@@ -11,8 +11,8 @@ import (
 )
 
 // A host's IPv6 address or the name of its device does not fit into a key, and larger keys would
-// cost memory for every task. The few sets with such keys are therefore kept in the kernel's format.
-// They are small and seldom change, so each change rewrites the whole set.
+// cost memory for every task. The few sets with such keys are therefore kept in the kernel's
+// format. They are small and seldom change, so each change rewrites the whole set.
 
 // wideElement is an element of such a set.
 type wideElement struct {
@@ -23,7 +23,7 @@ type wideElement struct {
 
 type wideSet map[wideElement]bool
 
-// wideKey returns the key for an address, which a protocol and a port may follow.
+// wideKey returns the key for an address, with an optional protocol and port.
 func wideKey(a netip.Addr, protocolAndPort ...uint32) string {
 	kinds := []kind{kindProtocol, kindPort}[:len(protocolAndPort)]
 	return string(encode(a.AsSlice(), kinds, protocolAndPort))

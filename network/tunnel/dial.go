@@ -198,7 +198,7 @@ func addresses(self, p *api.NetworkPeer, pools []string) (all []netip.Addr) {
 			pool, err := netip.ParsePrefix(text)
 			return err == nil && pool.Contains(ip)
 		})
-		// A NAT hides only IPv4 addresses. Trying all IPv6 addresses would delay the shared one.
+		// A NAT hides only IPv4 addresses. IPv6 candidates would delay dialling the shared address.
 		isCandidate := ip.Is4() && ip.IsGlobalUnicast() && !isTask
 		if isCandidate && !slices.Contains(own, ip) && !slices.Contains(all, ip) {
 			all = append(all, ip)

@@ -98,8 +98,8 @@ func (h *Host) Imitate(ips ...string) {
 }
 
 // Advertise has the router send one router advertisement, which gives the hosts a default route
-// for so long. The router never sends one by itself, so a route that a host loses stays lost. The
-// bed must have a client.
+// with this lifetime. The router never sends one by itself, so a route that a host loses stays
+// lost. The bed must have a client.
 func (b *Bed) Advertise(lifetime time.Duration) {
 	b.t.Helper()
 	b.note("advertise a route for %s", lifetime)

@@ -70,7 +70,7 @@ func TestPortsOfTheHostOverIPv6(t *testing.T) {
 	}
 	testcluster.Until(t, "the node names the program's place", isNoted)
 
-	// Restarts take the place from no program, and IPv6 from no task.
+	// After restarts, each program still has its port, and each task still has IPv6.
 	sshd.Close()
 	version := func() string {
 		return m.Ctl("task", "inspect", "--format", "{{.Version.Index}} {{json .IPv6}}", "web.1")

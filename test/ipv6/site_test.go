@@ -199,7 +199,7 @@ func (s *story) reaches(from caller, network, address, as string) (a bed.Answer)
 }
 
 // refusal returns nil if a TCP connection is reset, or if the caller has no address or route for
-// it. A caller learns of both at once.
+// it. Neither failure makes the caller wait.
 func refusal(from caller, address string) error {
 	a, err := from.Call("tcp", address)
 	if err == nil || !refusedAtOnce.MatchString(err.Error()) {

@@ -192,8 +192,8 @@ func (d *diagnosis) nodeAt(a netip.Addr) *api.Node {
 	return nil
 }
 
-// peerZones returns the sorted zones whose nodes the nodes of a zone know: the zone itself, and those
-// with which it shares a network or a published port. It mirrors world.reaches in package
+// peerZones returns the sorted zones whose nodes the nodes of a zone know: the zone itself, and
+// those with which it shares a network or a published port. It mirrors world.reaches in package
 // network/feed.
 func (d *diagnosis) peerZones(zone string) []string {
 	peers := []string{zone}

@@ -27,7 +27,7 @@ func (d *diagnosis) silentPorts(s *api.Service, tasks []*api.Task) {
 	}
 }
 
-// onlyIPv4 notes the zones that keep IPv6 clients from the published ports of the services.
+// onlyIPv4 adds a note on the zones that forbid IPv6 and publish ports of the services.
 func (d *diagnosis) onlyIPv4(services ...*api.Service) {
 	var zones []string
 	for _, s := range services {

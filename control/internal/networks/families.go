@@ -65,7 +65,8 @@ func (d *diagnosis) forbidsIPv6(zone string) bool {
 	return !d.v.Whole().Zone(zone).GetTaskPolicy().At(d.v.ApplyVersion()).GetIpv6Allowed()
 }
 
-// withoutIPv6 names the hosts of a zone whose tasks lack the IPv6 that they need, or should have.
+// withoutIPv6 names the hosts that need IPv6 in a zone that forbids it, and the hosts that lack
+// IPv6 in a zone that allows it.
 func (d *diagnosis) withoutIPv6(zone string, hosts []*api.Node) (found finding.List) {
 	var only6, only4 []string
 	obstructed := map[families.Obstacle][]*api.Node{}

@@ -14,7 +14,8 @@ import (
 )
 
 // openAddresses names the IPv6 addresses of peers at which the tasks on a zone's hosts can call the
-// peers' programs. nodes has all nodes by zone. It skips the addresses in named, and adds others.
+// peers' programs. nodes has all nodes by zone. It skips the addresses in named, and adds to named
+// each address that it reports.
 func (d *diagnosis) openAddresses(zone string, hosts []*api.Node, nodes map[string][]*api.Node, named map[string]bool) (found finding.List) {
 	callers, links := countLinks(hosts)
 	prefixes := reachable(d.v.Zone(zone).GetTaskPolicy())
@@ -46,8 +47,8 @@ func (d *diagnosis) openAddresses(zone string, hosts []*api.Node, nodes map[stri
 	return found
 }
 
-// countLinks returns the number of hosts whose tasks have IPv6, and how many of them have an address
-// on each link. It answers ipv6.SharesLink for all hosts at once.
+// countLinks returns the number of hosts whose tasks have IPv6, and how many of them have an
+// address on each link. It answers ipv6.SharesLink for all hosts at once.
 func countLinks(hosts []*api.Node) (callers int, links map[netip.Prefix]int) {
 	links = map[netip.Prefix]int{}
 	for _, n := range hosts {
@@ -86,7 +87,8 @@ func knownIPs(n *api.Node) []netip.Addr {
 	return append(parseAll(n.GetAddedIps()...), parseAll(n.GetIp(), advertised.Addr().String(), n.GetNetwork().GetAddress())...)
 }
 
-// ownIPs returns the addresses by which a node decides whether it believes the reports of others.
+// ownIPs returns the known and the reported addresses of a node. The node passes these to
+// ipv6.SharesLink to decide whether it believes the report of another node.
 func ownIPs(n *api.Node) []netip.Addr { return append(knownIPs(n), families.IPs(families.Of(n))...) }
 
 func parseAll(texts ...string) (ips []netip.Addr) {

@@ -10,7 +10,7 @@ import (
 	"warden/store"
 )
 
-// ipv6Warnings says what a zone opens when it begins to allow IPv6, and which nodes take no part.
+// ipv6Warnings says what a zone opens when it begins to allow IPv6, and which nodes are too old.
 func ipv6Warnings(v *store.View, now, next *api.Zone) []string {
 	if now.TaskPolicy.GetIpv6Allowed() || !next.TaskPolicy.GetIpv6Allowed() {
 		return nil

@@ -23,13 +23,13 @@ var (
 		Manual:   noWayOut})
 	AddressOpen = declare(Warning, "node-address-open", Kind{Hidden: true,
 		Text: "$Host ($Node): tasks of zone $Zone can call its programs at $Address, an address that only the node itself reports",
-		Remedies: []Remedy{inLine(asAdmin("If the host has this address, refuse it to tasks",
+		Remedies: []Remedy{inLine(asAdmin("If the host has this address, keep tasks from it",
 			"wardenctl node update --address-add $Address $Node"))},
 		Manual: "reference/networks.md#ipv6"})
 	AddressesUnknown = declare(Note, "node-addresses-unknown", Kind{Hidden: true,
 		Text: "tasks of zone $Zone may be able to call the programs of $Hosts over IPv6, " +
 			"because a node of an older release or without root reports no IPv6 addresses",
-		Remedies: []Remedy{inLine(asAdmin("If such a host has an IPv6 address, refuse it to tasks",
+		Remedies: []Remedy{inLine(asAdmin("If such a host has an IPv6 address, keep tasks from it",
 			"wardenctl node update --address-add $Address $Node"))},
 		Manual: "reference/networks.md#ipv6"})
 )

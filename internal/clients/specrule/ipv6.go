@@ -11,8 +11,8 @@ import (
 	"warden/internal/shellword"
 )
 
-// IPv6Option is the stored option of a network that was created with Docker's EnableIPv6. It gives
-// tasks nothing, because their zone decides. Docker's clients expect to get the setting back.
+// IPv6Option marks a network that was created with Docker's EnableIPv6, because Docker's clients
+// expect to read the setting back. It has no effect on tasks: their zone decides on IPv6.
 const IPv6Option = "warden.posted-ipv6"
 
 // AsksForIPv6 reports whether a network with these options was created with Docker's EnableIPv6.
@@ -38,8 +38,8 @@ func CheckZoneIPv6(p *api.TaskPolicy) error {
 	return egress.CheckIPv6(p.GetEgressListed(), p.GetEgressAllowed())
 }
 
-// IPv6Openings says what a zone opens when its policy changes from was to is and so begins to allow
-// IPv6. ports has the published ports by service.
+// IPv6Openings warns of the ports and egress entries that a zone opens when it begins to allow
+// IPv6. was and is are the old and the new policy, and ports has the published ports by service.
 func IPv6Openings(was, is *api.TaskPolicy, ports map[string][]*api.PortConfig) (warnings []string) {
 	if was.GetIpv6Allowed() || !is.GetIpv6Allowed() {
 		return nil

@@ -8,14 +8,14 @@ import (
 	"warden/internal/network/ipv6"
 )
 
-// ICMPv6 is the protocol for which an entry with /icmp stands behind NAT64.
+// ICMPv6 is the protocol that an IPv4 entry with /icmp allows at its NAT64 addresses.
 const ICMPv6 Protocol = 58
 
 // ForIPv6 returns the list that decides the IPv6 calls of a zone's tasks. It is never nil, because
 // even an open zone reaches a private address only with an entry: clouds keep their own services at
 // such addresses. For the same reason, an entry such as ::/0 stands only for the internet.
 //
-// The rules for an IPv4 address also decide about its address behind NAT64. A wide entry may
+// The entries for an IPv4 address also apply to its address behind NAT64. A wide entry may
 // include addresses that are always closed, so the caller must check ipv6.Closed first.
 func ForIPv6(listed bool, entries []string) *List {
 	var all []Rule
@@ -30,7 +30,8 @@ func ForIPv6(listed bool, entries []string) *List {
 	return listOf(all)
 }
 
-// OverIPv6 returns the IPv6 calls that an entry allows to tasks. applies is false if there are none.
+// OverIPv6 returns the IPv6 calls that an entry allows to tasks. If there are none, applies is
+// false.
 func (r Rule) OverIPv6() (_ Rule, applies bool) {
 	switch {
 	case r.Prefix.Addr().Is4():
@@ -47,8 +48,9 @@ func (r Rule) OverIPv6() (_ Rule, applies bool) {
 // IsPrivateIPv6 reports whether the rule has only addresses that even an open zone must list.
 func (r Rule) IsPrivateIPv6() bool { return r.inside(ipv6.Private, ipv6.LocalNAT64) }
 
-// CheckIPv6 refuses a list whose IPv6 part does not fit into the packet filter. Replicas and guarded
-// nodes accept such a list, and the filter then allows only a part of it. Errors: CodeTooLarge.
+// CheckIPv6 refuses a list whose IPv6 part does not fit into the packet filter. Replicas and
+// guarded nodes accept such a list, and the filter then allows only a part of it. Errors:
+// CodeTooLarge.
 func CheckIPv6(listed bool, entries []string) error {
 	if _, ranges := ForIPv6(listed, entries).DisjointIPv6(); len(ranges) <= 2*RangesMax {
 		return nil

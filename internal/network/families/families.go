@@ -16,7 +16,7 @@ const IPsMax = 16
 // Of returns the node's report, or nil if the node has sent none.
 func Of(n *api.Node) *api.HostFamilies { return n.GetDescription().GetNetwork().GetFamilies() }
 
-// IPs returns the well-formed addresses of a report, as many as a report may have.
+// IPs returns the well-formed addresses among the first IPsMax of a report.
 func IPs(f *api.HostFamilies) (ips []netip.Addr) {
 	all := f.GetIpv6Ips()
 	for _, text := range all[:min(len(all), IPsMax)] {

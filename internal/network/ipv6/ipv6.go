@@ -72,14 +72,15 @@ func Embedded(a netip.Addr) netip.Addr {
 
 // SharesLink reports whether an IPv6 address lies in the same /64 as one of a node's own addresses.
 //
-// A node keeps its tasks from such an address if another node reports it, even though no manager
-// has seen it. Elsewhere, a false report could cut the tasks off from any host of the internet.
+// If another node reports such an address, the node blocks it for its tasks, even though no manager
+// has seen it. The node blocks no other reported address, because a false report could then cut the
+// tasks off from any host of the internet.
 func SharesLink(a netip.Addr, own []netip.Addr) bool {
 	return a.Is6() && slices.ContainsFunc(own, netip.PrefixFrom(a, 64).Contains)
 }
 
-// DisabledBy returns the name of a sysctl among those of a task that turns IPv6 off for the task's
-// device, or "". As for sysctl(8), dots or slashes separate the parts of a name.
+// DisabledBy returns the name of the task's sysctl that turns IPv6 off for its device, or "" if
+// there is none. As for sysctl(8), dots or slashes separate the parts of a name.
 func DisabledBy(sysctls map[string]string) string {
 	for _, name := range slices.Sorted(maps.Keys(sysctls)) {
 		switch strings.ReplaceAll(name, "/", ".") {

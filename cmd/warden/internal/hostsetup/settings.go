@@ -55,8 +55,8 @@ func Resolve(host advertise.Host, text string) netip.Addr {
 	return at.AddrPort().Addr().Unmap()
 }
 
-// NeedsIPv6 reports whether only IPv6 leads to the internet, or the host has addresses only in IPv6.
-// Pure.
+// NeedsIPv6 reports whether the host has a route to the internet only in IPv6, or has only IPv6
+// addresses. Pure.
 func NeedsIPv6(host advertise.Host, families *api.HostFamilies) bool {
 	has := func(is func(netip.Addr) bool) bool {
 		return slices.ContainsFunc(host.Interfaces, func(i advertise.Interface) bool {

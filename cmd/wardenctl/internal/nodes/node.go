@@ -240,7 +240,7 @@ report and nobody has added.`,
 	cmd.Flags().StringArrayVar(&request.LabelsRemove, "label-rm", nil, "remove the label `KEY` (repeatable)")
 	cmd.Flags().StringVar(&request.Zone, "zone", "", "move the node to this `ZONE`")
 	cmd.Flags().StringArrayVar(&request.AddressesAdd, "address-add", nil,
-		"refuse tasks this IP `ADDRESS` of the node's host, too (repeatable)")
+		"keep tasks from this IP `ADDRESS` of the node's host (repeatable)")
 	cmd.Flags().StringArrayVar(&request.AddressesRemove, "address-rm", nil, "forget an `ADDRESS` that was added (repeatable)")
 	return cmd
 }

@@ -55,7 +55,7 @@ func parsePublish(s string) ([]*api.PortConfig, error) {
 	return pairPorts(published, target, &api.PortConfig{Protocol: protocol, Mode: api.PublishMode_PUBLISH_INGRESS})
 }
 
-var errHostAddress = errors.New("a published port answers on all IPv4 addresses of a node; you cannot choose one")
+var errHostAddress = errors.New("a published port answers on all addresses of a node; you cannot choose one")
 
 // parseLongPublish parses the fields of the long form.
 func parseLongPublish(s string) ([]*api.PortConfig, error) {
