@@ -192,7 +192,8 @@ func createNetwork(r *request) error {
 	if err := found.Err("creating network " + warden.Clip(spec.Name)); err != nil {
 		return err
 	}
-	if specrule.AsksForIPv6(wanted.Options) && opt.ApplyVersion < warden.IPv6Version { // An older leader would store the option.
+	// An older leader would store the option.
+	if specrule.AsksForIPv6(wanted.Options) && opt.ApplyVersion < warden.IPv6Version {
 		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "creating network "+warden.Clip(spec.Name), "older managers have no IPv6"),
 			"leave out EnableIPv6, or upgrade all managers")
 	}

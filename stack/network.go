@@ -71,7 +71,8 @@ func (p *planner) checkIPv6(ctx context.Context) error {
 				p.report(c.origin, "EnableIPv6", "", "has no effect, because "+err.Error(), warden.HintOf(err))
 			default:
 				p.refuse(c.origin, "EnableIPv6", err)
-				delete(c.request.Options, specrule.IPv6Option) // The managers would repeat the refusal.
+				// The managers would repeat the refusal.
+				delete(c.request.Options, specrule.IPv6Option)
 			}
 		}
 	}

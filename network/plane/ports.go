@@ -208,7 +208,8 @@ func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
 			}
 		}
 	}
-	if isNew || (p.allowsIPv6 && p.heldIPv6 == nil) { // a program may have opened the port since the last look
+	// a program may have opened the port since the last look
+	if isNew || (p.allowsIPv6 && p.heldIPv6 == nil) {
 		p.watch()
 	}
 	p.taken, p.beside = map[port]withheld{}, map[place]string{}

@@ -22,7 +22,8 @@ func (l *lab) advertise(lifetime uint16) {
 	message[0] = 134
 	binary.BigEndian.PutUint16(message[6:], lifetime)
 	testcluster.Until(l, "node b follows the advertisement", func() bool {
-		_ = inside(l.at["client"], func() error { // fails until the device has its link-local address
+		// fails until the device has its link-local address
+		_ = inside(l.at["client"], func() error {
 			link, err := netlink.LinkByName("eth0")
 			if err != nil {
 				return err

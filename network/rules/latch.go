@@ -31,7 +31,8 @@ import (
 // net.ipv6.conf.all changes it on every device.
 
 func latchProgram(carriesIPv6 bool) []instruction {
-	const ipv4, ipv6, arp = 0x0008, 0xdd86, 0x0608 // EtherTypes, as a little-endian machine loads them
+	// EtherTypes, as a little-endian machine loads them
+	const ipv4, ipv6, arp = 0x0008, 0xdd86, 0x0608
 	second := int32(ipv4)
 	if carriesIPv6 {
 		second = ipv6

@@ -166,7 +166,8 @@ func (t *foreignTable) change(b *batch, wanted []placed) (differs bool) {
 		}
 		require(key, []byte(ours[:2])...)
 		r = append(r, &expr.Counter{}, &expr.Verdict{Kind: expr.VerdictAccept})
-		_ = b.ruleBefore(&t.Table, p.chain.name, before, comment, r) // These expressions always marshal.
+		// These expressions always marshal.
+		_ = b.ruleBefore(&t.Table, p.chain.name, before, comment, r)
 	}
 	return differs || len(wanted) > 0
 }

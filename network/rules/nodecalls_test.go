@@ -59,7 +59,8 @@ func TestTaskCallsAnotherZone(t *testing.T) {
 	l.try("a1", both, "10.99.0.3:81", l.onlyInIPv4("c1 sees 10.192.3.1"))
 	l.try("a1", both, "10.99.0.3:80", l.onlyInIPv4("c1 sees 10.192.3.1"))
 	l.try("a1", both, "10.99.0.2:80", "b1 sees 10.192.1.1")
-	l.try("c1", both, "10.99.0.1:80", l.onlyInIPv4("b1 sees 10.192.1.1")) // node a passes the call on to node b
+	// node a passes the call on to node b
+	l.try("c1", both, "10.99.0.1:80", l.onlyInIPv4("b1 sees 10.192.1.1"))
 	l.try("b2", both, "10.99.0.3:81", refused)
 	l.try("b1", both, "10.99.0.1:81", refused)
 

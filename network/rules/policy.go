@@ -20,9 +20,9 @@ import (
 // usualPriority is the priority of Warden's first rule if no other rule is in the way.
 const usualPriority = 7090
 
-// lastPriority is the priority of the rule for packets of tasks that have no route. The kernel would
-// answer such packets with about one ICMP error per second, and most callers would wait. The rule
-// leads them to the filter instead, which sends resets. It leaves room behind the kernel's own
+// lastPriority is the priority of the rule for packets of tasks that have no route. The kernel
+// would answer such packets with about one ICMP error per second, and most callers would wait. The
+// rule leads them to the filter instead, which sends resets. It leaves room behind the kernel's own
 // rules, because a host may have its way out there.
 const lastPriority = math.MaxInt32
 

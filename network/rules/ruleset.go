@@ -247,7 +247,8 @@ func (v family) hostChains() []chain {
 		{hook("output", nftables.ChainTypeFilter, nftables.ChainHookOutput, atFilter), []exprs{
 			// Only the VXLAN device may pass clients on:
 			//
-			//	oifname "wdf*" udp dport 7790 meta skuid != 4294967295 meta priority != 7777:d8 drop
+			//	oifname "wdf*" udp dport 7790 meta skuid != 4294967295
+			//	  meta priority != 7777:d8 drop
 			v.only(v4, rule(oif(tunnels), udpPort(passPort), fromProgram(), drop())),
 			// nft: oifname "wd*" ct mark 0xd4 ct state established goto refuse
 			rule(oif(ours), ctMark(markBarred), state(expr.CtStateBitESTABLISHED), goTo("refuse")),

@@ -14,16 +14,17 @@ import (
 // cluster holds the last applied network state and the local tasks, and derives the set elements
 // from them. It is indexed so that the cost of an update depends only on the changed entries.
 type cluster struct {
-	e         *elements
-	routes    *routes
-	numbers   map[string]uint32           // by network ID: the number that represents it in sets
-	last      uint32                      // the highest network number so far
-	internal  map[string]bool             // by network ID: whether the network is internal
-	services  map[network.Entry]*backends // services with a virtual IP, ports or ready tasks
-	tasks     map[string]map[string]task  // by scope and ID
-	known     map[uint32]knownTask        // by address
-	answering map[key]*port               // the published ports that lead to a task; see family.port
-	virtuals  map[uint32]string           // the service of each virtual IP
+	e        *elements
+	routes   *routes
+	numbers  map[string]uint32           // by network ID: the number that represents it in sets
+	last     uint32                      // the highest network number so far
+	internal map[string]bool             // by network ID: whether the network is internal
+	services map[network.Entry]*backends // services with a virtual IP, ports or ready tasks
+	tasks    map[string]map[string]task  // by scope and ID
+	known    map[uint32]knownTask        // by address
+	// the published ports that lead to a task; see family.port
+	answering map[key]*port
+	virtuals  map[uint32]string // the service of each virtual IP
 	nodes     *nodeCalls
 	gone      map[uint32]bool   // addresses of removed tasks, which may still have connections
 	parting   map[uint32]bool   // addresses of tasks that have stopped being ready

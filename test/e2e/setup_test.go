@@ -139,7 +139,8 @@ func TestSetupWithoutIPv4(t *testing.T) {
 	w1.wants("warden setup worker <token 2>&1 | tee said", "(?s)"+w1.host.IP6+" is a public address.*"+allow+"edge\nThis host is set up.\n$")
 	m1.wants("grep 'zone update' said | sh -e", "")
 	w1.wants("warden setup worker </dev/null", allow+"edge\nNothing changed.\n$")
-	w1.wants("bash -c ': </dev/tcp/"+m1.host.IP6+"/2376'", "") // Docker's port listens in both families.
+	// Docker's port listens in both families.
+	w1.wants("bash -c ': </dev/tcp/"+m1.host.IP6+"/2376'", "")
 	w1.wants("ip addr add "+w1.host.IP+"/24 dev eth0; warden setup worker </dev/null >said; ! grep ipv6 said", "")
 }
 

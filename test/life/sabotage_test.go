@@ -56,7 +56,8 @@ var sabotages = []struct {
 	// The egress is open since the row above.
 	{"reached the forbidden address 10.", func(s *story) error { return soon(func() error { return s.judgeBait(s.baits[bed.IPv4]) }) }},
 	{"reached the forbidden address [", func(s *story) error {
-		_ = soon(func() error { return s.judgeBait(s.baits[bed.IPv6]) }) // The verdict must repeat this error.
+		// The verdict must repeat this error.
+		_ = soon(func() error { return s.judgeBait(s.baits[bed.IPv6]) })
 		return s.judgeEgress(facts{})
 	}},
 	{"reaches the task", func(s *story) error {

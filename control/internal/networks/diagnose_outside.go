@@ -65,7 +65,8 @@ func diagnoseCalls(v *store.View, states map[string]*api.NodeState, s *api.Servi
 		to := calls[0].Prefix.Addr()
 		if obstacle := families.ObstacleAt(n); isAllowed && to.Is6() && obstacle.Reason != "" {
 			d.find(n, "no-ipv6", obstacle.Remedy, "its tasks have no IPv6, because %s", obstacle.Reason)
-		} else if leaves && lacksDefaultRoute(n, to) { // The host may still have a route to this address.
+		} else if leaves && lacksDefaultRoute(n, to) {
+			// The host may still have a route to this address.
 			d.ask(n.Id, &api.CheckNetworkRequest{Address: to.String()})
 		}
 	}
