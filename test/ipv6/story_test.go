@@ -40,21 +40,30 @@ func (s *story) tell() {
 	s.networkdRestarts()
 	if !testing.Short() {
 		s.theEgressListDecides()
-		s.restartsLoseNoRequest()
 	}
-	if now := s.taskIDs(); now != tasks {
-		s.t.Errorf("the tasks =\n%swant those from before the switch:\n%s", now, tasks)
-	}
+	s.stillRun(tasks)
 	if !testing.Short() {
 		s.underLoad("an update", lostNone, func() { s.do("service update --detach=false --env-add ROUND=2 web") })
+		tasks = s.taskIDs()
+		s.restartsLoseNoRequest()
 	}
 	s.forbiddingClosesAll()
+	s.stillRun(tasks)
 	if !testing.Short() {
 		s.anEvictedNodePassesNobodyOn()
 	}
 }
 
-func (s *story) taskIDs() string { return s.do("service ps --quiet web admin db") }
+func (s *story) taskIDs() string {
+	return s.do("service ps --quiet --filter desired-state=running web admin db")
+}
+
+func (s *story) stillRun(tasks string) {
+	s.t.Helper()
+	if now := s.taskIDs(); now != tasks {
+		s.t.Errorf("the tasks =\n%swant\n%s", now, tasks)
+	}
+}
 
 func (s *story) nothingGetsInOrOut() {
 	for _, h := range s.hosts {
