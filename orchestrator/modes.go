@@ -31,7 +31,7 @@ func (r *reconciler) perNode(w *want, slots []slot, used []*slot) (keep []*slot,
 			r.empty(w, x, x.moves)
 		case n == nil:
 			r.empty(w, x, "its node was removed")
-		case !t.Holds() && !r.cluster.suits(w, n) && !r.cluster.didJob(w, x, n):
+		case !t.Holds() && !r.cluster.suits(w, n) && !r.cluster.didJob(w, x, n) && !r.cluster.awaitsNetwork(w, x.older):
 			r.empty(w, x, "its node does not fit")
 		default:
 			has[t.GetOnlyNode()] = true
@@ -62,6 +62,22 @@ func (g *group) suits(n *host) bool {
 	fits, _ := scheduler.Belongs(n.Node, g.Group)
 	fits = fits && (len(g.Platforms) == 0 || n.Runs(g.Platforms))
 	return fits && n.Active && !n.Moving && !n.down && g.broken == "" && g.refused.Text == "" && n.Can&g.Needs == g.Needs
+}
+
+// awaitsNetwork reports whether a task of a global service serves on a node that would suit its
+// successor, if the node could connect tasks at present. The node has connected this task, so its
+// trouble is likely to pass. An update therefore keeps the task until then. t may be nil.
+func (c *cluster) awaitsNetwork(w *want, t *api.Task) bool {
+	if w.service.GetSpec().GetMode() != api.ServiceMode_SERVICE_MODE_GLOBAL {
+		return false
+	}
+	n := c.host(t.GetOnlyNode())
+	if n == nil || !t.Serves() || !t.GetSpec().OwnNetwork() || c.suits(w, n) {
+		return false
+	}
+	connected := *n
+	connected.Can |= scheduler.Connect
+	return c.suits(w, &connected)
 }
 
 // didJob reports whether the slot records that the node has already run this version of a job. Such

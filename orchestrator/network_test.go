@@ -334,3 +334,66 @@ func TestRunSaysHowToGetAddresses(t *testing.T) {
 		r.want(web, "assigned@a:8")
 	})
 }
+
+// A node whose network has trouble gets no new task. Its old task must serve until then, also if the
+// trouble begins after the update has created the successor.
+func TestGlobalUpdateWaitsForTheNetwork(t *testing.T) {
+	for name, order := range map[string]api.UpdateOrder{
+		"trouble before the update": api.UpdateOrder_UPDATE_ORDER_STOP_FIRST,
+		"trouble during the update": api.UpdateOrder_UPDATE_ORDER_START_FIRST,
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBed(t)
+			nodes := []*api.Node{b.node("a", b.token), b.node("b", b.token)}
+			connect := func(works bool) {
+				for _, n := range nodes {
+					if works {
+						b.apply(storetest.Connect(n, storetest.Hash()))
+					} else {
+						b.apply(storetest.Connect(n))
+					}
+				}
+			}
+			connect(true)
+			web := b.service("web", 0, own, mode(api.ServiceMode_SERVICE_MODE_GLOBAL, func(s *api.ServiceSpec) {
+				s.Update = &api.UpdatePolicy{Parallelism: 1, Order: order}
+			}))
+			b.settle()
+			b.runAll(web)
+			b.ready(web, true)
+			old := b.wanted(web)
+			kept := func() (n int) {
+				for _, task := range old {
+					if b.s.View().Task(task.Id).GetDesiredState() == api.TaskState_TASK_RUNNING {
+						n++
+					}
+				}
+				return n
+			}
+
+			b.update(web)
+			if order == api.UpdateOrder_UPDATE_ORDER_START_FIRST {
+				b.reconcile()
+			}
+			connect(false)
+			b.settle()
+			b.now = b.now.Add(time.Minute)
+			b.settle()
+			if kept() != 2 || !b.status(web).GetState().Ongoing() {
+				t.Fatalf("during the trouble, the tasks are %s, and the update is %v; want both old tasks", b.picture(web), b.status(web))
+			}
+
+			connect(true)
+			for range 6 {
+				b.settle()
+				b.stopAll(web)
+				b.runAll(web)
+				b.ready(web, true)
+				b.now = b.now.Add(time.Minute)
+			}
+			if kept() != 0 || len(b.wanted(web)) != 2 || b.status(web).GetState() != api.UpdateState_UPDATE_COMPLETED {
+				t.Errorf("after the trouble, the tasks are %s, and the update is %v", b.picture(web), b.status(web))
+			}
+		})
+	}
+}

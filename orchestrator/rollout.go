@@ -350,6 +350,9 @@ func (r *reconciler) roll(w *want, used []*slot, replicas, vacated int) {
 		running := x.current.GetStatus().GetState() == api.TaskState_TASK_RUNNING
 		switch {
 		case !x.changed || !running:
+		case r.cluster.awaitsNetwork(w, x.current) && !w.hasOlderSecret(x): // a secret cannot wait
+			stalled = true
+			continue
 		case x.current.Serves():
 			older = append(older, x)
 			continue
