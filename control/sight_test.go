@@ -46,7 +46,7 @@ var wholeViews = map[string]string{
 	"missedManagers":      "says that a manager has left, and names only visible nodes",
 	"visibleStates":       "says whether a manager is reachable",
 	"askRegistry":         "uses the login that the zone's nodes get, and returns only a digest",
-	"publishes":           "says that a service publishes a port in a visible zone",
+	"publishedAt":         "says that a service publishes a port in a visible zone",
 	"loginZones":          "says that the registry's one login is taken",
 	"newLoginName":        "says that the name is taken",
 	"registryMeant":       "says that a login has taken the name",

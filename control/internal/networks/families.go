@@ -31,7 +31,7 @@ func (d *diagnosis) families() (found finding.List) {
 	var cutOff []string
 	for _, n := range d.v.Nodes() {
 		nodes[n.Zone] = append(nodes[n.Zone], n)
-		if !d.hostsTasks(n) {
+		if d.v.Zone(n.Zone) == nil || !d.hostsTasks(n) {
 			continue
 		}
 		hosts[n.Zone] = append(hosts[n.Zone], n)
@@ -61,8 +61,10 @@ func (d *diagnosis) hostsTasks(n *api.Node) bool {
 	return n.Availability == api.Availability_AVAILABILITY_ACTIVE || slices.ContainsFunc(d.v.TasksByNode(n.Id), hasAddress)
 }
 
+// forbidsIPv6 reports whether the caller sees the zone, and the zone forbids IPv6.
 func (d *diagnosis) forbidsIPv6(zone string) bool {
-	return !d.v.Whole().Zone(zone).GetTaskPolicy().At(d.v.ApplyVersion()).GetIpv6Allowed()
+	z := d.v.Zone(zone)
+	return z != nil && !z.GetTaskPolicy().At(d.v.ApplyVersion()).GetIpv6Allowed()
 }
 
 // withoutIPv6 names the hosts that need IPv6 in a zone that forbids it, and the hosts that lack

@@ -4,10 +4,9 @@ package finding
 // be cut off from the internet on purpose.
 var (
 	NoWayOut = declare(Note, "no-way-out", Kind{
-		Text:     "tasks on $Hosts cannot reach the internet, because these hosts have no default route that tasks can use",
-		Means:    "A host has no route to the internet, neither in IPv4 nor in IPv6. That is no fault in a closed network.",
-		Remedies: []Remedy{atHost("If that is not intended, see the host's routes", "ip route show table all")},
-		Manual:   noWayOut})
+		Text:   "tasks on $Hosts cannot reach the internet, because these hosts have no default route that tasks can use",
+		Means:  "A host has no route to the internet, neither in IPv4 nor in IPv6. That is no fault in a closed network.",
+		Manual: noWayOut})
 	IPv6Forbidden = declare(Warning, "ipv6-forbidden", Kind{
 		Text: "tasks on $Hosts cannot reach the internet, because these hosts have a default route only in IPv6, which zone $Zone forbids",
 		Remedies: []Remedy{inLine(asAdmin("Allow IPv6, which also opens the zone's published ports to IPv6 clients",
@@ -18,9 +17,8 @@ var (
 		Hint:   "$How",
 		Manual: "reference/host-network.md#ipv6"})
 	IPv6Unrouted = declare(Note, "ipv6-unrouted", Kind{
-		Text:     "zone $Zone allows IPv6, but tasks on $Hosts cannot reach the IPv6 internet, because these hosts have no default route for it",
-		Remedies: []Remedy{atHost("If that is not intended, see the host's routes", "ip -6 route show table all")},
-		Manual:   noWayOut})
+		Text:   "zone $Zone allows IPv6, but tasks on $Hosts cannot reach the IPv6 internet, because these hosts have no default route for it",
+		Manual: noWayOut})
 	AddressOpen = declare(Warning, "node-address-open", Kind{Hidden: true,
 		Text: "$Host ($Node): tasks of zone $Zone can call its programs at $Address, an address that only the node itself reports",
 		Remedies: []Remedy{inLine(asAdmin("If the host has this address, keep tasks from it",
