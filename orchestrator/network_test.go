@@ -335,8 +335,8 @@ func TestRunSaysHowToGetAddresses(t *testing.T) {
 	})
 }
 
-// A node whose network has trouble gets no new task. Its old task must serve until then, also if the
-// trouble begins after the update has created the successor.
+// A node whose network has trouble gets no new task. Its old task must serve until then, also if
+// the trouble begins after the update has created the successor.
 func TestGlobalUpdateWaitsForTheNetwork(t *testing.T) {
 	for name, order := range map[string]api.UpdateOrder{
 		"trouble before the update": api.UpdateOrder_UPDATE_ORDER_STOP_FIRST,

@@ -398,8 +398,14 @@ func (h *Host) Join(token string, at ...*Host) {
 	h.Ctl(args...)
 }
 
-// ID returns the node's ID.
+// ID returns the node's ID, even if the node is unwell. After a restart, managers may list a node
+// as ready before it has a session again.
 func (h *Host) ID() string {
 	h.c.t.Helper()
-	return h.Line("swarm", "status", "--format", "{{.NodeID}}")
+	out, stderr, code := h.Try("swarm", "status", "--format", "{{.NodeID}}")
+	id := strings.TrimSpace(out)
+	if id == "" {
+		h.c.t.Fatalf("%s has no node ID: exit %d, %s", h.Name, code, stderr)
+	}
+	return id
 }
