@@ -125,6 +125,13 @@ func (s *siege) forgesPackets(t *testing.T, db, app *api.Task) bool {
 		&api.NetworkScope{Id: network.PeersScope(zoneName), RemovePeers: []string{app.NodeId}})
 	_, err := s.evil.Run("sh", "-ec", fmt.Sprintf("ip address add %s/32 dev eth0; ip route add %s via %s src %[1]s", app.Address, db.Address, s.w1.IP))
 	check(t, err)
+	// A node without any route to the sender drops the packets, so give it a usual default route.
+	_, err = s.w1.Run("ip", "route", "add", "default", "via", s.evil.IP)
+	check(t, err)
+	defer func() {
+		_, err := s.w1.Run("ip", "route", "del", "default")
+		check(t, err)
+	}()
 	counters := fmt.Sprintf("%s/proc/%d/net/snmp", s.w1.Root(), server(t, s.w1, "db").PID)
 	received := func() string {
 		text, err := os.ReadFile(counters)
