@@ -83,6 +83,7 @@ on m1 'wardenctl secret revoked --node w2'
 
 step "The cluster is healthy, and no work is left"
 say "The incident is over. As in every cluster, a note says where the key of the root CA is."
+say "Another note says that the demo's hosts have no route to the internet."
 await nothing_left
 on m1 'wardenctl status'
 finish

@@ -71,10 +71,10 @@ MACHINE='daemon-host|manager-host|secrets-swappable|kernel-old'
 MACHINE+='|user-namespaces-missing|cgroups-missing|cgroup-namespaces-missing|supervisors-unconfined|write-limit-missing|apparmor-profile-missing'
 
 # nothing_left reports whether the status has no finding but the place of the root key, which every
-# cluster reports, and those in MACHINE.
+# cluster reports, the missing route of the demo's closed network, and those in MACHINE.
 nothing_left() {
   says m1 "wardenctl status --format '{{range .Findings}}{{println .Code .Text}}{{end}}'" &&
-    ! grep -qvE "^(root-key-place|$MACHINE) |^$" "$D/output"
+    ! grep -qvE "^(root-key-place|no-way-out|$MACHINE) |^$" "$D/output"
 }
 
 # plug HOST gives a host its folder, and a network namespace on the bridge.
