@@ -92,7 +92,8 @@ func TestStatusNamesTheIPv6AddressesThatTasksCanCall(t *testing.T) {
 	wantFamilyFindings(t, w)
 	w.changeDefaultZone(t, &api.UpdateZoneRequest{Ipv6Allowed: new(true)})
 	wantFamilyFindings(t, w, "node-address-open|`wardenctl node update --address-add 2001:db8:2::2 "+far.Id+"`")
-	if notes := do[*api.DiagnoseNetworkReply](t, w.Server, "DiagnoseNetwork", &api.DiagnoseNetworkRequest{}).Notes; !strings.Contains(fmt.Sprint(notes), "--address-add 2001:db8:2::2") {
+	notes := do[*api.DiagnoseNetworkReply](t, w.Server, "DiagnoseNetwork", &api.DiagnoseNetworkRequest{}).Notes
+	if !strings.Contains(fmt.Sprint(notes), "--address-add 2001:db8:2::2") {
 		t.Errorf("DiagnoseNetwork() has the notes %v, want the address of far", notes)
 	}
 	add("far", "[2001:DB8:2:0::2]")

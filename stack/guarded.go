@@ -31,8 +31,8 @@ func listed(c *guard.Charter) *cluster {
 		now.add(&api.Object{Of: &api.Object_Service{Service: &api.Service{Spec: spec}}})
 	}
 	for _, n := range c.Networks() {
-		now.add(&api.Object{Of: &api.Object_Network{Network: &api.Network{Name: n.Name, Labels: n.Labels, Zones: []string{c.Zone()}, Subnet: n.Subnet, Internal: n.Internal,
-			Options: n.Options}}})
+		record := &api.Network{Name: n.Name, Labels: n.Labels, Zones: []string{c.Zone()}, Subnet: n.Subnet, Internal: n.Internal, Options: n.Options}
+		now.add(&api.Object{Of: &api.Object_Network{Network: record}})
 	}
 	for _, v := range c.Values() { // A later version replaces an earlier one.
 		if record := deploy.Record(c.Zone(), v); v.Config {

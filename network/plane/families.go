@@ -30,7 +30,7 @@ func routeFindings(to netip.Addr) []*api.NetworkFinding {
 	hint := "give the host an IPv6 address and a route, or call an IPv4 address"
 	if to.Is4() {
 		hint = "give the host a route. If it has only IPv6, and your provider has NAT64, call " +
-			ipv6.Embed(ipv6.NAT64, netip.PrefixFrom(to, 32)).Addr().String()
+			ipv6.EmbedAddr(ipv6.NAT64, to).String()
 	}
 	return []*api.NetworkFinding{{Class: "no-route", Text: "its host has no route to " + to.String(), Hint: hint}}
 }

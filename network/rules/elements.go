@@ -67,7 +67,8 @@ const (
 var types = map[kind]nftables.SetDatatype{
 	kindAddress: nftables.TypeIPAddr, kindProtocol: nftables.TypeInetProto, kindPort: nftables.TypeInetService,
 	kindNetwork: nftables.TypeClassID, kindAddress6: nftables.TypeIP6Addr,
-	kindNumber: nftables.TypeMark, kindIndex: nftables.TypeIFIndex, kindBytes: nftables.TypeIPAddr, kindDevice: nftables.TypeIFName, kindChain: nftables.TypeVerdict,
+	kindNumber: nftables.TypeMark, kindIndex: nftables.TypeIFIndex, kindBytes: nftables.TypeIPAddr,
+	kindDevice: nftables.TypeIFName, kindChain: nftables.TypeVerdict,
 }
 
 type set struct {

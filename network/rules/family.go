@@ -55,7 +55,7 @@ func (v family) nextHop(a netip.Addr) netip.Addr {
 	if v == v4 || !a.IsValid() {
 		return a
 	}
-	return ipv6.Embed(nextHops, netip.PrefixFrom(a, 32)).Addr()
+	return ipv6.EmbedAddr(nextHops, a)
 }
 
 var nextHops = netip.MustParsePrefix("fe80::1:0:0/96")

@@ -35,14 +35,6 @@ type ipv6State struct {
 	isSettled bool
 }
 
-// HasIPv6 reports whether the zone allows IPv6, and the host gives it to tasks. Apply and Mend can
-// change the answer.
-func (h *Host) HasIPv6() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.filter.hasIPv6
-}
-
 // IPv6Obstacle says why tasks have no IPv6 although the zone allows it.
 func (h *Host) IPv6Obstacle() api.IPv6Obstacle {
 	h.mu.Lock()

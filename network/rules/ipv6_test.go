@@ -45,7 +45,10 @@ func (l *lab) mend(node string) {
 func (l *lab) lacksIPv6(when string) {
 	l.Helper()
 	h := l.hosts["b"]
-	if h.HasIPv6() || h.TaskIPv6("b1").IsValid() || !errors.Is(h.filter.find(ipv6Table), unix.ENOENT) {
+	h.mu.Lock()
+	hasIPv6 := h.filter.hasIPv6
+	h.mu.Unlock()
+	if hasIPv6 || h.TaskIPv6("b1").IsValid() || !errors.Is(h.filter.find(ipv6Table), unix.ENOENT) {
 		l.Errorf("%s, the host has IPv6 for its tasks, or the table", when)
 	}
 	left := program(l, l.at["b"], "sh", "-c", "ip -6 rule; ip -6 route show table all; ip -6 address; ip xfrm policy")

@@ -55,7 +55,7 @@ func (h *Host) allowsForward(f connection, host hostSet) bool {
 		return !h.isRemote(f.from) && !h.isRemote(f.to)
 	case h.inPools(f.to):
 		callsNode := f.called != f.to && h.has(setGateways, key{of4(f.to)})
-		return callsNode && !isInternal || h.sharesNetwork(f.family, f.from, f.to)
+		return (callsNode && !isInternal) || h.sharesNetwork(f.family, f.from, f.to)
 	}
 	isClosed := h.hasHost(setNodes, f.to) || contains(f.family.closedPrefixes(), f.to)
 	return !isInternal && !isClosed && !h.isForbidden(f, host)

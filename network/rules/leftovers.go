@@ -47,8 +47,9 @@ func (h *Host) adoptConnections() {
 	_ = inside(h.cfg.Netns, func() error {
 		return connections(func(f connection) {
 			to := of4(f.to)
+			callsService := f.mark == markPort || c.virtuals[of4(f.called)] != ""
 			switch service := services[key{uint32(f.protocol), f.calledPort}]; {
-			case f.called == f.to || !h.inPools(f.to) || f.mark != markPort && c.virtuals[of4(f.called)] == "":
+			case f.called == f.to || !h.inPools(f.to) || !callsService:
 				// Warden did not redirect this connection.
 			case h.inBlocks(to) || to == h.own.address: // The task is on this node.
 			case c.known[to].scopes == 0 && !anyPrefix(to, func(p netip.Prefix) bool { return ofPeers[p] }):

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"warden/api"
+	"warden/internal/network/families"
 	"warden/internal/network/ipv6"
 	"warden/network"
 )
@@ -17,14 +18,14 @@ func (h *Host) applyNodesIPv6(s *network.State) {
 	var own []netip.Addr
 	for _, p := range peers {
 		if p.GetNumber() == h.own.number {
-			own = addresses(slices.Concat(p.GetIps(), p.GetSaidIps()))
+			own = families.Parse(slices.Concat(p.GetIps(), p.GetSaidIps())...)
 		}
 	}
 	for _, a := range own {
 		nodes.add(reachedAt(a))
 	}
 	for _, p := range peers {
-		for _, a := range addresses(p.GetIps()) {
+		for _, a := range families.Parse(p.GetIps()...) {
 			nodes.add(reachedAt(a))
 			if a.Is4() {
 				continue
@@ -36,7 +37,7 @@ func (h *Host) applyNodesIPv6(s *network.State) {
 				zoneNodes.add(a)
 			}
 		}
-		for _, a := range slices.DeleteFunc(addresses(p.GetSaidIps()), netip.Addr.Is4) {
+		for _, a := range slices.DeleteFunc(families.Parse(p.GetSaidIps()...), netip.Addr.Is4) {
 			sources.add(a)
 			if ipv6.SharesLink(a, own) {
 				nodes.add(a)
@@ -67,15 +68,5 @@ func reachedAt(a netip.Addr) netip.Addr {
 	if a.Is6() {
 		return a
 	}
-	return ipv6.Embed(ipv6.NAT64, netip.PrefixFrom(a, 32)).Addr()
-}
-
-// addresses parses texts as addresses of either family, and skips all other strings.
-func addresses(texts []string) (all []netip.Addr) {
-	for _, text := range texts {
-		if a, err := netip.ParseAddr(text); err == nil {
-			all = append(all, a.Unmap().WithZone(""))
-		}
-	}
-	return all
+	return ipv6.EmbedAddr(ipv6.NAT64, a)
 }

@@ -27,12 +27,12 @@ func (d *diagnosis) openAddresses(zone string, hosts []*api.Node, nodes map[stri
 	for _, peerZone := range d.peerZones(zone) {
 		for _, n := range nodes[peerZone] {
 			isOlder := n.Description != nil && n.Description.ApplyVersion < warden.IPv6Version
-			hasAdded := slices.ContainsFunc(parseAll(n.AddedIps...), netip.Addr.Is6)
+			hasAdded := slices.ContainsFunc(families.Parse(n.AddedIps...), netip.Addr.Is6)
 			if (isOlder || rootless.Is(n)) && !hasAdded {
 				silent = append(silent, n.Hostname)
 			}
 			for _, a := range families.IPs(families.Of(n)) {
-				isRefused := links[linkOf(a)] == callers || slices.Contains(knownIPs(n), a)
+				isRefused := links[ipv6.LinkOf(a)] == callers || slices.Contains(knownIPs(n), a)
 				isAllowed := list.Allows(egress.Host(a)) && !ipv6.IsClosed(a)
 				if isAllowed && !isRefused && !named[a.String()] {
 					named[a.String()] = true
@@ -58,7 +58,7 @@ func countLinks(hosts []*api.Node) (callers int, links map[netip.Prefix]int) {
 		callers++
 		own := map[netip.Prefix]bool{}
 		for _, a := range ownIPs(n) {
-			own[linkOf(a)] = true
+			own[ipv6.LinkOf(a)] = true
 		}
 		for link := range own {
 			links[link]++
@@ -66,8 +66,6 @@ func countLinks(hosts []*api.Node) (callers int, links map[netip.Prefix]int) {
 	}
 	return callers, links
 }
-
-func linkOf(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, 64).Masked() }
 
 // reachable returns the IPv6 prefixes in which the tasks of a zone may call at least one port.
 func reachable(p *api.TaskPolicy) (prefixes []string) {
@@ -84,18 +82,9 @@ func reachable(p *api.TaskPolicy) (prefixes []string) {
 // knownIPs returns the addresses at which managers know a node.
 func knownIPs(n *api.Node) []netip.Addr {
 	advertised, _ := netip.ParseAddrPort(n.GetAddress())
-	return append(parseAll(n.GetAddedIps()...), parseAll(n.GetIp(), advertised.Addr().String(), n.GetNetwork().GetAddress())...)
+	return append(families.Parse(n.GetAddedIps()...), families.Parse(n.GetIp(), advertised.Addr().String(), n.GetNetwork().GetAddress())...)
 }
 
 // ownIPs returns the known and the reported addresses of a node. The node passes these to
 // ipv6.SharesLink to decide whether it believes the report of another node.
 func ownIPs(n *api.Node) []netip.Addr { return append(knownIPs(n), families.IPs(families.Of(n))...) }
-
-func parseAll(texts ...string) (ips []netip.Addr) {
-	for _, text := range texts {
-		if a, err := netip.ParseAddr(text); err == nil {
-			ips = append(ips, a.Unmap().WithZone(""))
-		}
-	}
-	return ips
-}

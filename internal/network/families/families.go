@@ -41,3 +41,13 @@ func Texts(ips []netip.Addr) []string {
 	}
 	return texts
 }
+
+// Parse returns the addresses of either family among the texts, and skips all other texts.
+func Parse(texts ...string) (ips []netip.Addr) {
+	for _, text := range texts {
+		if a, err := netip.ParseAddr(text); err == nil {
+			ips = append(ips, a.Unmap().WithZone(""))
+		}
+	}
+	return ips
+}

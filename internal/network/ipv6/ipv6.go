@@ -55,7 +55,12 @@ func IsClosed(a netip.Addr) bool {
 }
 
 // OfTask returns the IPv6 address of the task with this IPv4 address.
-func OfTask(a netip.Addr) netip.Addr { return Embed(Tasks, netip.PrefixFrom(a, 32)).Addr() }
+func OfTask(a netip.Addr) netip.Addr { return EmbedAddr(Tasks, a) }
+
+// EmbedAddr returns the address of a /96 prefix whose last 32 bits are the IPv4 address a.
+func EmbedAddr(in netip.Prefix, a netip.Addr) netip.Addr {
+	return Embed(in, netip.PrefixFrom(a, 32)).Addr()
+}
 
 // Embed returns the part of a /96 prefix whose last 32 bits lie in the IPv4 prefix p.
 func Embed(in, p netip.Prefix) netip.Prefix {
@@ -76,8 +81,11 @@ func Embedded(a netip.Addr) netip.Addr {
 // has seen it. The node blocks no other reported address, because a false report could then cut the
 // tasks off from any host of the internet.
 func SharesLink(a netip.Addr, own []netip.Addr) bool {
-	return a.Is6() && slices.ContainsFunc(own, netip.PrefixFrom(a, 64).Contains)
+	return a.Is6() && slices.ContainsFunc(own, LinkOf(a).Contains)
 }
+
+// LinkOf returns the /64 that contains an IPv6 address.
+func LinkOf(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, 64).Masked() }
 
 // DisabledBy returns the name of the task's sysctl that turns IPv6 off for its device, or "" if
 // there is none. As for sysctl(8), dots or slashes separate the parts of a name.
