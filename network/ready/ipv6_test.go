@@ -93,7 +93,7 @@ func TestIPv6ComesAndGoes(t *testing.T) {
 	http := &api.PortConfig{Protocol: api.Protocol_PROTOCOL_TCP, Target: 80}
 	watch(address6, http)
 	want("waits, IPv6") // enough for a task whose health check decides
-	closeIPv4 := open(t, path, "tcp4", "0.0.0.0:80")
+	open(t, path, "tcp4", "0.0.0.0:80")
 	want("ready, IPv6 without 80")
 	watch(netip.Addr{}, http)
 	want("ready")
@@ -109,12 +109,32 @@ func TestIPv6ComesAndGoes(t *testing.T) {
 	want("ready, IPv6")
 	watch(address6, http)
 	want("ready, IPv6 without 80")
-	// A server that reloads keeps its IPv4 clients, although it is still polled.
-	closeIPv4()
-	open(t, path, "tcp6", "[::]:80")
-	want("ready, IPv6")
-	watch(netip.Addr{}, http)
-	want("ready 80, only IPv6 at 80")
+}
+
+// TestReloadKeepsIPv4Clients checks a server that closes its IPv4 port for a moment while its task
+// is polled only because of IPv6.
+func TestReloadKeepsIPv4Clients(t *testing.T) {
+	http := &api.PortConfig{Protocol: api.Protocol_PROTOCOL_TCP, Target: 80}
+	t.Run("polling goes on", func(t *testing.T) {
+		path := newNamespace(t)
+		closeIPv4 := open(t, path, "tcp4", "0.0.0.0:80")
+		watch, want := watchTask(t, path, &api.Task{})
+		watch(address6, http)
+		want("ready, IPv6 without 80")
+		closeIPv4()
+		open(t, path, "tcp6", "[::]:80")
+		want("ready, IPv6")
+	})
+	t.Run("polling starts again", func(t *testing.T) {
+		path := newNamespace(t)
+		closeIPv4 := open(t, path, "tcp4", "0.0.0.0:80")
+		watch, want := watchTask(t, path, &api.Task{})
+		watch(netip.Addr{}, http)
+		want("ready")
+		closeIPv4()
+		watch(address6, http)
+		want("ready, IPv6 without 80")
+	})
 }
 
 // TestUpdateWaitsForIPv6 checks when a new task is ready that opens its IPv4 port in second 1.

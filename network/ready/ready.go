@@ -139,6 +139,11 @@ func (w *Watcher) WatchWithIPv6(task *api.Task, ports []*api.PortConfig, netns s
 		address: address, goal: g, tables: tables, wake: make(chan struct{}, 1), end: end, ended: make(chan struct{})}
 	w.tasks[t.id] = t
 	p := newProgress(t.id, was != nil || task.GetStatus().GetReady())
+	if was != nil {
+		// Polling ended because the task listened on all of these ports over IPv4. If the ports are
+		// unchanged, judge ignores one that is closed for a reload.
+		p.last.ports = was.goal.ports
+	}
 	if first := w.judge(t, p, t.sight(g), 0); first != nil {
 		w.report(first)
 	}
@@ -221,7 +226,7 @@ func (w *Watcher) wait(ctx context.Context, t *watched, p *progress) {
 // judge compares a poll with the other tasks of the service, and returns a new report or nil.
 func (w *Watcher) judge(t *watched, p *progress, s sight, age time.Duration) *api.TaskReady {
 	if p.hasAllIPv4() && samePorts(s.ports, p.last.ports) {
-		// The task is still polled only because of IPv6. A server that closes its port during a
+		// The task is polled only because of IPv6. A server that closes its port during a
 		// reload must keep its IPv4 clients.
 		s.silent, s.onlyIPv6 = nil, nil
 	}
