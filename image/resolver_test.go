@@ -22,6 +22,7 @@ import (
 
 	"warden"
 	"warden/image"
+	"warden/test/wire"
 )
 
 var nameFiles = []string{"hosts", "resolv.conf", "nsswitch.conf"}
@@ -72,13 +73,7 @@ func addDevices() {
 	}
 	for _, text := range []string{"fe80::53/64", "2001:db8::1/64"} {
 		address, _ := netlink.ParseAddr(text)
-		address.Flags = unix.IFA_F_NODAD
-		check(netlink.AddrAdd(eth0, address))
-		// The kernel adds the address's route in the background.
-		for local := []netlink.Route(nil); len(local) == 0; warden.Sleep(context.Background(), time.Millisecond) {
-			filter := &netlink.Route{Table: unix.RT_TABLE_LOCAL, Dst: netlink.NewIPNet(address.IP)}
-			local, _ = netlink.RouteListFiltered(netlink.FAMILY_V6, filter, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_DST)
-		}
+		check(wire.AddIPv6(eth0, address))
 	}
 	check(netlink.NeighAdd(&netlink.Neigh{LinkIndex: eth0.Attrs().Index, State: netlink.NUD_PERMANENT, IP: net.ParseIP("2001:db8::2"),
 		HardwareAddr: net.HardwareAddr{2, 0, 0, 0, 0, 2}}))

@@ -21,6 +21,7 @@ import (
 	"warden/internal/sandbox"
 	"warden/network/vetted"
 	"warden/test/testcluster"
+	"warden/test/wire"
 )
 
 // childPid returns the PID of this process's DNS child, or 0 if it has none.
@@ -171,9 +172,8 @@ func TestResolversWithIPv6(t *testing.T) {
 	ns := newNamespace(t)
 	ns.do(t, func() {
 		address, _ := netlink.ParseAddr("fe80::53/64")
-		address.Flags = unix.IFA_F_NODAD
 		lo := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo", Index: 1}}
-		if err := errors.Join(netns.LoopbackUp(), netlink.AddrAdd(lo, address)); err != nil {
+		if err := errors.Join(netns.LoopbackUp(), wire.AddIPv6(lo, address)); err != nil {
 			t.Error(err)
 		}
 		c.confined.outside.port = 5353

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	"warden/internal/chans"
 	"warden/test/wire"
@@ -22,10 +21,9 @@ func linkWithIPv6(t *testing.T) *netlink.Route {
 	}
 	t.Cleanup(func() { _ = netlink.LinkDel(link) })
 	own, _ := netlink.ParseAddr("2001:db8::1/64")
-	own.Flags = unix.IFA_F_NODAD
 	_, to, _ := net.ParseCIDR("2001:db8:1::/48")
 	route := &netlink.Route{LinkIndex: link.Index, Dst: to}
-	for _, err := range []error{netlink.AddrAdd(link, own), netlink.RouteAdd(route)} {
+	for _, err := range []error{wire.AddIPv6(link, own), netlink.RouteAdd(route)} {
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -40,9 +40,8 @@ func newDualHost(t *testing.T) *dualHost {
 		t.Fatal(err)
 	}
 	address, _ := netlink.ParseAddr(hostIPv6 + "/128")
-	address.Flags = unix.IFA_F_NODAD
-	if err := netlink.AddrAdd(lo, address); err != nil {
-		t.Skipf("this kernel has no IPv6: %v", err)
+	if err := wire.AddIPv6(lo, address); err != nil {
+		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = netlink.AddrDel(lo, address) })
 	h := &dualHost{ports{held: map[port][]int{}}, t}

@@ -83,11 +83,11 @@ func address6(t testing.TB, netns, name, prefix string) {
 			return err
 		}
 		has, err := netlink.AddrList(link, netlink.FAMILY_V6)
-		a := &netlink.Addr{IPNet: ipNet(netip.MustParsePrefix(prefix)), Flags: unix.IFA_F_NODAD}
+		a := &netlink.Addr{IPNet: ipNet(netip.MustParsePrefix(prefix))}
 		if slices.ContainsFunc(has, func(a netlink.Addr) bool { return a.IP.IsGlobalUnicast() }) {
 			a.ValidLft = 3600 // without a preferred lifetime
 		}
-		return errors.Join(err, netlink.AddrAdd(link, a))
+		return errors.Join(err, wire.AddIPv6(link, a))
 	})
 }
 

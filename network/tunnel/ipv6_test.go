@@ -7,9 +7,7 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
-	"warden/test/testcluster"
 	"warden/test/wire"
 )
 
@@ -23,8 +21,8 @@ func TestSendToBothFamilies(t *testing.T) {
 	var peer *net.UDPConn
 	h.Do(t, func() error {
 		lo := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: 1}}
-		own := &netlink.Addr{IPNet: &net.IPNet{IP: net.ParseIP("fd66::3"), Mask: net.CIDRMask(128, 128)}, Flags: unix.IFA_F_NODAD}
-		if err := errors.Join(netlink.LinkSetUp(lo), netlink.AddrAdd(lo, own)); err != nil {
+		own := &netlink.Addr{IPNet: &net.IPNet{IP: net.ParseIP("fd66::3"), Mask: net.CIDRMask(128, 128)}}
+		if err := errors.Join(netlink.LinkSetUp(lo), wire.AddIPv6(lo, own)); err != nil {
 			return err
 		}
 		_, _, opened := bind.Open(0)
@@ -33,15 +31,6 @@ func TestSendToBothFamilies(t *testing.T) {
 		return errors.Join(opened, err)
 	})
 	defer peer.Close()
-	// The kernel adds the route to a new IPv6 address in the background, even without DAD.
-	testcluster.Until(t, "the address has its local route", func() (isLocal bool) {
-		h.Do(t, func() error {
-			routes, err := netlink.RouteGet(net.ParseIP("fd66::3"))
-			isLocal = err == nil && len(routes) > 0 && routes[0].Type == unix.RTN_LOCAL
-			return nil
-		})
-		return isLocal
-	})
 	send := func(address string) {
 		to, err := bind.ParseEndpoint(address)
 		if err == nil {

@@ -11,12 +11,14 @@ import (
 	"runtime"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"warden/internal/netns"
 	"warden/internal/thread"
+	"warden/test/testcluster"
 )
 
 // inside is the name under which the tests run in their namespaces.
@@ -191,4 +193,21 @@ func Address(name, prefix string) error {
 		return err
 	}
 	return errors.Join(netlink.AddrReplace(link, a), netlink.LinkSetUp(link))
+}
+
+// AddIPv6 gives a device of the thread's network an IPv6 address, without duplicate address
+// detection. It waits for the address's local route, which the kernel adds in the background.
+func AddIPv6(link netlink.Link, a *netlink.Addr) error {
+	a.Flags |= unix.IFA_F_NODAD
+	if err := netlink.AddrAdd(link, a); err != nil {
+		return err
+	}
+	local := &netlink.Route{Table: unix.RT_TABLE_LOCAL, Dst: netlink.NewIPNet(a.IP)}
+	return testcluster.Poll(2*time.Minute, time.Millisecond, func() error {
+		found, err := netlink.RouteListFiltered(netlink.FAMILY_V6, local, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_DST)
+		if len(found) > 0 {
+			return nil
+		}
+		return errors.Join(fmt.Errorf("%s has no local route", a.IP), err)
+	})
 }
