@@ -2,7 +2,6 @@ package plane
 
 import (
 	"errors"
-	"math"
 	"net/netip"
 
 	"golang.org/x/sys/unix"
@@ -91,12 +90,14 @@ func claimIPv6(at port, address netip.Addr) (sockets []int, isFree bool) {
 	}
 	_ = unix.SetsockoptInt(s, unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, 1)
 	_ = unix.SetsockoptInt(s, unix.IPPROTO_IP, unix.IP_FREEBIND, 1)
-	// A UDP socket would swallow the datagrams that arrive while no task is ready. Connecting it
-	// would narrow it to one address, so tie it to a device that does not exist.
-	if at.protocol == api.Protocol_PROTOCOL_UDP && address.IsUnspecified() {
-		_ = unix.SetsockoptInt(s, unix.SOL_SOCKET, unix.SO_BINDTOIFINDEX, math.MaxInt32)
-	}
 	err = at.bind(s, &unix.SockaddrInet6{Port: int(at.number), Addr: address.As16()})
+	// A UDP socket would swallow the datagrams that arrive while no task is ready, and a census
+	// would mistake the socket for a program. Connecting would narrow the socket to one address, so
+	// tie it to a device that does not exist. Bind first, because a tied socket cannot bind a
+	// single address.
+	if at.protocol == api.Protocol_PROTOCOL_UDP {
+		_ = unix.SetsockoptInt(s, unix.SOL_SOCKET, unix.SO_BINDTOIFINDEX, ipv6.NoDevice)
+	}
 	return []int{s}, !errors.Is(err, unix.EADDRINUSE)
 }
 

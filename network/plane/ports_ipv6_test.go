@@ -173,6 +173,36 @@ func TestAServiceThatWasFirstKeepsItsPortOverIPv6(t *testing.T) {
 	}
 }
 
+// TestAReservationIsNoProgram takes a census while the node reserves a port. The result arrives
+// after the zone has forbidden IPv6.
+func TestAReservationIsNoProgram(t *testing.T) {
+	h, at := newDualHost(t), port{udp, 53}
+	h.publish(true, at)
+	slow := h.beginCensus()
+	<-slow.done
+	h.publish(false, at)
+	h.note(slow)
+	if got := h.publish(true, at); got != "" {
+		t.Errorf("the node withholds %q, want nothing: its own reservation is not a program", got)
+	}
+}
+
+// TestAReservationBesideAProgramIsNoProgram lets a program listen at one address. The node then
+// reserves the port at ipv6.Hidden, and a census must not count that socket as a second program.
+func TestAReservationBesideAProgramIsNoProgram(t *testing.T) {
+	h, at := newDualHost(t), port{udp, 53}
+	program, err := openPort(at, "6", hostIPv6)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer program.Close()
+	h.publish(true, at)
+	h.count()
+	if got := h.publish(true, at); got != hostIPv6 {
+		t.Errorf("the node withholds %q, want only %s", got, hostIPv6)
+	}
+}
+
 func TestAReservedPortRefusesDatagramsOverIPv6(t *testing.T) {
 	newDualHost(t).publish(true, port{udp, 8080})
 	conn, err := net.Dial("udp6", net.JoinHostPort(hostIPv6, "8080"))

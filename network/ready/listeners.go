@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden/api"
+	"warden/internal/network/ipv6"
 )
 
 // Listener is a socket that clients can call: a listening TCP socket, or a UDP socket that is bound
@@ -59,6 +60,9 @@ func AllListeners() (all []Listener, err error) {
 	t.bound()
 	add := func(p api.Protocol) func(socket) bool {
 		return func(s socket) bool {
+			if s.device == ipv6.NoDevice { // The socket only reserves its port.
+				return true
+			}
 			at := s.local.Addr().Unmap()
 			if at == netip.IPv6Unspecified() && !s.isIPv6Only {
 				at = netip.IPv4Unspecified()

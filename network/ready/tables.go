@@ -98,7 +98,8 @@ type socket struct {
 	uid   uint32
 	inode uint32
 
-	isIPv6Only bool // IPV6_V6ONLY is set
+	device     uint32 // the index of the device that the socket is tied to, or 0
+	isIPv6Only bool   // IPV6_V6ONLY is set
 }
 
 // request is a sock_diag query. If local is set, it asks for the socket that receives packets sent
@@ -184,6 +185,7 @@ func parse(b []byte) (s socket, ok bool) {
 	}
 	s = socket{state: b[1], local: netip.AddrPortFrom(address, binary.BigEndian.Uint16(b[4:])),
 		queue: binary.NativeEndian.Uint32(b[56:]), uid: binary.NativeEndian.Uint32(b[64:]), inode: binary.NativeEndian.Uint32(b[68:])}
+	s.device = binary.NativeEndian.Uint32(b[40:])
 	for b = b[size:]; len(b) > unix.SizeofRtAttr; {
 		if binary.NativeEndian.Uint16(b[2:]) == attributeIPv6Only {
 			s.isIPv6Only = b[unix.SizeofRtAttr] != 0

@@ -6,6 +6,7 @@ package ipv6
 
 import (
 	"maps"
+	"math"
 	"net/netip"
 	"slices"
 	"strings"
@@ -13,6 +14,10 @@ import (
 
 // MinMTU is the smallest MTU at which a device has IPv6 (RFC 8200, section 5).
 const MinMTU = 1280
+
+// NoDevice is the index of a device that does not exist. A socket that is tied to it receives
+// nothing. It still keeps its port from all sockets that are tied to no device.
+const NoDevice = math.MaxInt32
 
 var (
 	// Cluster holds all IPv6 addresses that Warden gives out.
