@@ -279,4 +279,6 @@ const (
 	PullVersion = 15
 	// IPv6Version lets a zone give its tasks IPv6 towards the outside.
 	IPv6Version = 15
+	// JoinRecordVersion remembers when a removed node had joined, and with which token.
+	JoinRecordVersion = 15
 )

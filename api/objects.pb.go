@@ -4320,7 +4320,13 @@ type Tombstone struct {
 	ManagerKeys *ManagerKeys `protobuf:"bytes,12,opt,name=manager_keys,json=managerKeys,proto3" json:"manager_keys,omitempty"`
 	// A copy of Node.strays. Set by the store, or by a restore for a node that the backup lacks.
 	// Requires apply version 15.
-	Strays        Strays `protobuf:"varint,141,opt,name=strays,proto3,enum=warden.v1.Strays" json:"strays,omitempty"`
+	Strays Strays `protobuf:"varint,141,opt,name=strays,proto3,enum=warden.v1.Strays" json:"strays,omitempty"`
+	// When the node joined, or 0 if that is unknown. Set by the store.
+	// Requires apply version 15.
+	JoinedNs int64 `protobuf:"varint,13,opt,name=joined_ns,json=joinedNs,proto3" json:"joined_ns,omitempty"`
+	// A copy of Node.token_id. Set by the store.
+	// Requires apply version 15.
+	TokenId       string `protobuf:"bytes,14,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4465,6 +4471,20 @@ func (x *Tombstone) GetStrays() Strays {
 		return x.Strays
 	}
 	return Strays_STRAYS_NONE
+}
+
+func (x *Tombstone) GetJoinedNs() int64 {
+	if x != nil {
+		return x.JoinedNs
+	}
+	return 0
+}
+
+func (x *Tombstone) GetTokenId() string {
+	if x != nil {
+		return x.TokenId
+	}
+	return ""
 }
 
 // ManagerKeys names the keys of managers that only an operator can replace. It holds no key.
@@ -10978,7 +10998,7 @@ const file_objects_proto_rawDesc = "" +
 	"generation\x18\x03 \x01(\x04R\n" +
 	"generation\x12\x1d\n" +
 	"\n" +
-	"revoked_ns\x18\x04 \x01(\x03R\trevokedNs\"\xc4\x04\n" +
+	"revoked_ns\x18\x04 \x01(\x03R\trevokedNs\"\xfc\x04\n" +
 	"\tTombstone\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1a\n" +
@@ -11002,7 +11022,9 @@ const file_objects_proto_rawDesc = "" +
 	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\x12*\n" +
 	"\x05theft\x18\v \x01(\v2\x14.warden.v1.HostTheftR\x05theft\x129\n" +
 	"\fmanager_keys\x18\f \x01(\v2\x16.warden.v1.ManagerKeysR\vmanagerKeys\x12*\n" +
-	"\x06strays\x18\x8d\x01 \x01(\x0e2\x11.warden.v1.StraysR\x06strays\"d\n" +
+	"\x06strays\x18\x8d\x01 \x01(\x0e2\x11.warden.v1.StraysR\x06strays\x12\x1b\n" +
+	"\tjoined_ns\x18\r \x01(\x03R\bjoinedNs\x12\x19\n" +
+	"\btoken_id\x18\x0e \x01(\tR\atokenId\"d\n" +
 	"\vManagerKeys\x12\x14\n" +
 	"\x05roots\x18\x01 \x03(\fR\x05roots\x12\x1b\n" +
 	"\thsm_roots\x18\x02 \x03(\fR\bhsmRoots\x12\"\n" +

@@ -81,6 +81,37 @@ func TestEvictionRevokesTheTokensOfTheHost(t *testing.T) {
 	}
 }
 
+// A call is repeated if its reply is lost. The node's record is gone by then.
+func TestARepeatedEvictionNamesTheSameNewerNodes(t *testing.T) {
+	w := newMovedHost(t, warden.ApplyVersion)
+	ctx := withRequest(t.Context(), "evict-box")
+	for _, which := range []string{"the first call", "the repeated call"} {
+		got, err := call(ctx, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: "box", Compromised: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantText(t, "to do after "+which, got.(*api.RemoveNodeReply).Todo, "after (", "!before (", "!elsewhere (")
+	}
+}
+
+func TestALateMarkRevokesTheTokenOfTheJoin(t *testing.T) {
+	for version, want := range map[uint32]struct {
+		revoked string
+		todo    []string
+	}{
+		warden.ApplyVersion:          {"joined, old zone, own name, own zone", []string{"after (", "!before (", "!does not know the token"}},
+		warden.JoinRecordVersion - 1: {"own name, own zone", []string{"does not know the token"}},
+	} {
+		w := newMovedHost(t, version)
+		do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: "box", Force: true})
+		r := do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: "box", Compromised: true})
+		if got := w.revoked(r.Index); got != want.revoked {
+			t.Errorf("apply version %d: the mark revokes %q, want %q", version, got, want.revoked)
+		}
+		wantText(t, fmt.Sprint("to do with apply version ", version), r.Todo, want.todo...)
+	}
+}
+
 // The token of the join is revoked even though the maintainer may not see it.
 func TestAMaintainersEvictionRevokesTheTokenOfTheJoin(t *testing.T) {
 	w := newMovedHost(t, warden.ApplyVersion)

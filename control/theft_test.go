@@ -110,7 +110,7 @@ func TestARemovedNodeCanBeMarkedAsCompromised(t *testing.T) {
 			t.Errorf("RemoveNode(by %s) = %v with the token %v, want a mark, a revoked token and the secret db", by, r, v.Token(token.Id))
 		}
 		wantText(t, "done", r.Done, "marked the node as compromised", token.Id)
-		wantText(t, "to do", r.Todo, clusterhealth.AboutIncomplete, "secret rotate", "the token with which a removed node joined")
+		wantText(t, "to do", r.Todo, clusterhealth.AboutIncomplete, "secret rotate", "the token with which this node joined")
 		wantText(t, "the credentials", credentialNames(r), "settings of tasks")
 		if warned := len(r.Warnings) > 0; warned != (by == "name") {
 			t.Errorf("the warnings by %s = %q", by, r.Warnings)

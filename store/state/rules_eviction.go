@@ -38,5 +38,6 @@ func revokeTokensOfHost(x *tx, n *api.Node, removal *api.Tombstone) {
 
 // RemovedNode returns those fields of a removed node's record that its tombstone keeps.
 func RemovedNode(t *api.Tombstone) *api.Node {
-	return &api.Node{Id: t.GetId(), Hostname: t.GetHostname(), Role: t.GetRole(), Zone: t.GetZone(), WasManager: t.GetWasManager()}
+	return &api.Node{Id: t.GetId(), Meta: &api.Meta{CreatedNs: t.GetJoinedNs()}, Hostname: t.GetHostname(),
+		Role: t.GetRole(), Zone: t.GetZone(), WasManager: t.GetWasManager(), TokenId: t.GetTokenId()}
 }

@@ -266,6 +266,9 @@ func ruleTombstone(x *tx, old, next *api.Tombstone) error {
 	if x.version() >= warden.ExclusiveVersion {
 		next.Strays = node.GetStrays()
 	}
+	if x.version() >= warden.JoinRecordVersion {
+		next.JoinedNs, next.TokenId = node.GetMeta().GetCreatedNs(), node.GetTokenId()
+	}
 	revokeTokensOfHost(x, node, next)
 	if node.EffectiveRole() == api.Role_ROLE_MANAGER {
 		x.after = append(x.after, managersRemain)

@@ -107,8 +107,10 @@ func reportDoubts(reply *api.RemoveNodeReply, v *store.View, e *eviction, ref st
 	}
 	if markedLate(t) {
 		reply.Done = slices.Insert(reply.Done, 0, "marked the node as compromised. It was removed at "+removalTime(t))
-		reply.Todo = append(reply.Todo, "check the tokens in `wardenctl swarm token ls`, and the nodes that have joined since the theft: "+
-			"the cluster does not keep the token with which a removed node joined")
+		if t.JoinedNs == 0 {
+			reply.Todo = append(reply.Todo, "check the tokens in `wardenctl swarm token ls`, and the nodes that have joined since the theft: "+
+				"the cluster does not know the token with which this node joined")
+		}
 		if strings.EqualFold(ref, t.Hostname) {
 			reply.Warnings = append(reply.Warnings,
 				fmt.Sprintf("no present node has this name, so the command has marked node %s, which was removed at %s. "+
@@ -124,7 +126,7 @@ func reportDoubts(reply *api.RemoveNodeReply, v *store.View, e *eviction, ref st
 			clusterhealth.AboutIncomplete+"it lacks the versions and registry passwords that were removed or replaced. "+
 				"`"+search+"` shows those that the audit log still has")
 	}
-	// The time of the join is unknown for a node that was removed earlier.
+	// If the time of the join is unknown, the node counts as older than the restore.
 	if r := v.Cluster().GetRestore(); r != nil && e.node.GetMeta().GetCreatedNs() <= r.KnownNs && t.RemovedNs > r.KnownNs {
 		source := "from a backup, without an export of the audit log"
 		if r.Exported {

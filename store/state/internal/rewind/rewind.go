@@ -94,7 +94,7 @@ func PastTimes(r Record) []*int64 {
 	case *api.Node:
 		revoked(r.GetIssued()...)
 	case *api.Tombstone:
-		times = append(times, &r.RemovedNs)
+		times = append(times, &r.JoinedNs, &r.RemovedNs)
 		revoked(r.GetIssued()...)
 	case *api.Token:
 		times = append(times, &r.RevokedNs)
