@@ -259,7 +259,7 @@ func (t *task) giveFiles(ctx context.Context, holder executor.Identified, id *ke
 	case api.OnChange_ON_CHANGE_UNSPECIFIED:
 		t.leave(version, files.SVID)
 	case api.OnChange_ON_CHANGE_SIGNAL:
-		t.reads.Prompted(version)
+		t.reads.Signalled(version)
 	case api.OnChange_ON_CHANGE_COMMAND:
 		t.a.mu.Lock()
 		defer t.a.mu.Unlock()

@@ -81,3 +81,24 @@ func TestReloadAcrossARestart(t *testing.T) {
 	logs("follows", untilNow+" renewed good2")
 	finds("service deaf", false)
 }
+
+// TestAMissedSignalComesAgain has a program that reads its files at each signal but the second.
+func TestAMissedSignalComesAgain(t *testing.T) {
+	t.Parallel()
+	testcluster.Root(t)
+	m := testcluster.New(t).Host("m1")
+	m.Ctl("swarm", "init", "--availability", "active")
+	const load = "cat /run/identity/svid.pem >/dev/null; "
+	const atSignal = "n=$((n+1)); if [ $n = 2 ]; then echo missed; else " + load + "echo loaded after $n; fi"
+	m.Ctl("service", "create", "--name", "app", "--identity", "--identity-files", "on-change=signal:HUP",
+		"host", "sh", "-c", load+"trap '"+atSignal+"' HUP; echo started; while :; do sleep 1000 & wait $!; done")
+	says := func(text string) {
+		t.Helper()
+		testcluster.AwaitOutput(t, m, text, "service", "logs", "--raw", "app")
+	}
+	says("started")
+	m.Ctl("swarm", "update", "--identity-ttl", "2h")
+	says("loaded after 1")
+	m.Ctl("swarm", "update", "--identity-ttl", "3h")
+	says("missed\nloaded after 3")
+}

@@ -61,6 +61,13 @@ func (t *Task) Look(ctx context.Context, task executor.Visitable, tell func(Repo
 	if err == nil && unsaved != nil {
 		err = task.VisitIdentity(ctx, func(_ executor.IdentityVersion, notes string) error { return t.save(notes, unsaved) })
 	}
+	isMissed, nextCheck := t.checkSignal(time.Now())
+	if isMissed {
+		again()
+	}
+	if !nextCheck.IsZero() {
+		next = earlier(next, nextCheck)
+	}
 	tell(report) // after the save, so that a restarted daemon does not take a finding back
 	if err != nil {
 		next = earlier(next, time.Now().Add(retryPause))
@@ -82,6 +89,7 @@ func (t *Task) resume(current executor.IdentityVersion, notes string) error {
 	}
 	t.trouble = t.watch(current)
 	t.blind, t.current, t.gap, t.offered = t.trouble != nil, t.newest, t.newest.number, nil
+	t.repeat.at = time.Time{}
 	for k := range kinds {
 		t.Read[k].Overdue, t.Read[k].due = t.Read[k].Overdue && t.lacks(k, t.current), time.Time{}
 	}

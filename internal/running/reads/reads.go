@@ -56,6 +56,7 @@ type Task struct {
 	offered         *Version // the last version that the program could have found, or nil
 	grace           time.Duration
 	prompted        bool // whether the program got a signal or a command for offered
+	repeat          repeat
 
 	adopted bool   // the note of an earlier daemon has yet to be loaded
 	blind   bool   // reads can go unseen until the current version is watched again
@@ -108,7 +109,7 @@ func (t *Task) Published() *Version {
 	if t.current != nil && t.current != t.newest {
 		t.w.remove(t, t.current.number) // A slow reader may still have the previous version open.
 	}
-	t.current = t.newest
+	t.current, t.repeat.isOwed = t.newest, false
 	return t.current
 }
 
@@ -128,6 +129,7 @@ func (t *Task) offer(v *Version, grace time.Duration, prompted bool) {
 		return
 	}
 	t.offered, t.grace, t.prompted = v, grace, prompted
+	t.repeat.at = time.Time{}
 	t.startGraces()
 }
 
@@ -174,15 +176,19 @@ func (t *Task) saw(k kind, v *Version) {
 			*r = read{Content: v.content[k]}
 		}
 		r.number = v.number
+		t.repeat.count = 0
 		t.startGraces()
 	}
 }
 
-// Unsure reports whether the task may have read its present files unseen. The caller must then
-// publish them again, so that a program which has loaded them reads them once more.
+// Unsure reports whether the task may have read its present files unseen, or has missed its signal.
+// The caller must then publish the files again, so that the program reads them.
 func (t *Task) Unsure() bool {
 	t.w.mu.Lock()
 	defer t.w.mu.Unlock()
+	if t.repeat.isOwed {
+		return true
+	}
 	v := t.current
 	return v != nil && v.number == t.gap && !t.Guessed && (t.lacks(svid, v) || t.lacks(bundle, v))
 }

@@ -243,3 +243,46 @@ func TestANodeThatCannotWatchSaysSoAndRecovers(t *testing.T) {
 	f.Prompted(f.publish("s1", "a"))
 	f.finds(time.Hour, "s0")
 }
+
+// isRepeated lets the pause after a signal end, and reports whether the task wants the signal
+// again.
+func (f *folder) isRepeated() bool {
+	f.w.mu.Lock()
+	if !f.repeat.at.IsZero() {
+		f.repeat.at = time.Now()
+	}
+	f.w.mu.Unlock()
+	before := f.agains
+	f.look()
+	return f.agains > before && f.Unsure()
+}
+
+// TestAMissedSignalIsRepeated lets a program miss the signal for a bundle that has lost a CA.
+func TestAMissedSignalIsRepeated(t *testing.T) {
+	f := start(t)
+	f.reads("combined.pem", "bundle.pem")
+	if f.Signalled(f.publish("s0", "ab")); f.isRepeated() {
+		t.Error("a program that has never reloaded gets the signal again")
+	}
+	for range 2 {
+		f.Signalled(f.publish("s1", "ab"))
+		if f.reads("combined.pem", "bundle.pem"); f.isRepeated() {
+			t.Error("a program that has reloaded gets the signal again")
+		}
+		f.Signalled(f.publish("s1", "b"))
+		if next, _ := f.Look(t.Context(), f, func(Report) {}, func() { t.Error("the repeat comes at once") }); next.IsZero() {
+			t.Error("Look() plans no check of the signal")
+		}
+		repeats := 0
+		for ; repeats <= repeatsMax && f.isRepeated(); repeats++ {
+			f.Signalled(f.publish("s1", "b"))
+		}
+		if repeats != repeatsMax || f.Unsure() {
+			t.Errorf("the signal is repeated %d times, and Unsure() = %t; want %d and false", repeats, f.Unsure(), repeatsMax)
+		}
+	}
+	f.reads("bundle.pem")
+	if f.Prompted(f.publish("s2", "b")); f.isRepeated() {
+		t.Error("a reload command that has succeeded is repeated")
+	}
+}
