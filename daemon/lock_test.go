@@ -29,6 +29,7 @@ import (
 	"warden/internal/durable"
 	"warden/store/sealedlog"
 	"warden/test/leaktest"
+	"warden/test/testcluster"
 )
 
 // child is what a daemon in a process of its own is told, so that a test can kill it between two
@@ -51,6 +52,7 @@ func TestMain(m *testing.M) {
 		c.run()
 		return
 	}
+	testcluster.TakeLargeShare()
 	leaktest.Main(m)
 }
 
