@@ -8,6 +8,7 @@
 //   - A version is watched before a task can open it, and each file costs at most one event.
 //   - A finding rests only on a version that was watched all the time. After a gap in the watch,
 //     the caller offers the present version again.
+//   - If a program that has reloaded before misses its signal, the caller offers the version again.
 //   - A finding ends only with a read, or while the node cannot watch. What the task has read is
 //     kept in its tmpfs, for the next daemon.
 //
@@ -75,8 +76,9 @@ type note struct {
 
 // read describes the newest version of one kind that a task has read.
 type read struct {
-	Content []byte // nil if the task has read none
-	Overdue bool   // whether the task has left a newer version unread for its grace
+	Content  []byte // nil if the task has read none
+	Overdue  bool   // whether the task has left a newer version unread for its grace
+	Reloaded bool   // whether the task has read more than one version
 
 	number uint64    // 0 if an earlier daemon has seen the read
 	due    time.Time // when the grace ends; zero if no newer version was offered
@@ -172,11 +174,11 @@ func (t *Task) saw(k kind, v *Version) {
 		t.note = note{}
 	}
 	if r := &t.Read[k]; v.number > r.number {
+		hasReadBefore := r.Content != nil
 		if !bytes.Equal(r.Content, v.content[k]) {
 			*r = read{Content: v.content[k]}
 		}
-		r.number = v.number
-		t.repeat.count = 0
+		r.number, r.Reloaded = v.number, hasReadBefore
 		t.startGraces()
 	}
 }

@@ -1,6 +1,8 @@
 package reads
 
 import (
+	"bytes"
+	"slices"
 	"time"
 
 	"warden/internal/chans"
@@ -10,23 +12,31 @@ import (
 // while it reloads, and the steps of a rotation can follow each other within seconds. If the last
 // step is missed, the program keeps trusting a CA that has left the bundle.
 
-// repeatsMax limits how often a signal is repeated until the task reads again. The first repeat
-// comes after promptGrace, and each further pause is twice as long.
+// repeatsMax limits the repeats of the signal for one SVID and bundle. The first repeat comes after
+// promptGrace, and each further pause is twice as long.
 const repeatsMax = 4
 
-// repeat is the state of the repeats of a signal.
+// repeat records when to check for a missed signal, and how often the signal was sent again.
 type repeat struct {
-	at     time.Time // when to check whether the task has read the offered version, or zero
-	count  int       // the repeats since the task's last read
-	isOwed bool      // the caller has yet to publish the files again
+	content [kinds][]byte // what the signal is about
+	at      time.Time     // zero if no check is planned
+	count   int
+	isOwed  bool // the caller has yet to publish the files again
 }
 
-// Signalled is like Prompted for a signal, which has no answer and can get lost.
+// Signalled calls Prompted, and plans a check that the program has read v. A program can miss a
+// signal, and does not confirm it.
 func (t *Task) Signalled(v *Version) {
 	t.Prompted(v)
 	t.w.mu.Lock()
 	defer t.w.mu.Unlock()
-	if v != nil && v == t.offered && t.repeat.count < repeatsMax {
+	if v == nil || v != t.offered {
+		return
+	}
+	if !slices.EqualFunc(t.repeat.content[:], v.content[:], bytes.Equal) {
+		t.repeat = repeat{content: v.content}
+	}
+	if t.repeat.count < repeatsMax {
 		t.repeat.at = time.Now().Add(promptGrace << t.repeat.count)
 		chans.Notify(t.news)
 	}
@@ -41,13 +51,19 @@ func (t *Task) checkSignal(now time.Time) (isMissed bool, next time.Time) {
 		return false, t.repeat.at
 	}
 	t.repeat.at = time.Time{}
-	lastRead := max(t.Read[svid].number, t.Read[bundle].number)
-	// A program that has read only its first files may never act on the signal.
-	hasReloaded := lastRead > 1
-	if t.blind || !hasReloaded || lastRead >= t.offered.number {
-		return false, time.Time{}
+	isMissed = !t.blind && (t.hasMissed(svid) || t.hasMissed(bundle))
+	if isMissed {
+		t.repeat.count++
+		t.repeat.isOwed = true
 	}
-	t.repeat.count++
-	t.repeat.isOwed = true
-	return true, time.Time{}
+	return isMissed, time.Time{}
+}
+
+// hasMissed reports whether the task last read other content than that of the offered version.
+// Unlike lacks, it also counts a bundle with a CA too many. A program that has never reloaded this
+// kind of file may ignore every signal, so it does not count.
+func (t *Task) hasMissed(k kind) bool {
+	r := t.Read[k]
+	isOutdated := r.number < t.offered.number && !bytes.Equal(r.Content, t.offered.content[k])
+	return r.Reloaded && isOutdated
 }
