@@ -151,6 +151,8 @@ OWN_SESSION := setsid --fork --wait setpriv --pdeathsig INT timeout 0
 # (GOMAXPROCS). Dozens of those programs run at once, and with more threads the idle ones would
 # waste processor time searching for work. Tests build without cgo by default, to reuse `make
 # build`. They run without the GOGC and GOMEMLIMIT that .ci/run sets for the compiler.
+# WARDEN_OWN_SESSION lets a test program change the share of its session
+# (test/testcluster/share.go).
 GOTEST = -exec "$(OWN_SESSION) env -u GOGC -u GOMEMLIMIT GOMAXPROCS=1 CGO_ENABLED=0 WARDEN_OWN_SESSION=1" \
 	$(GO) test -json -vet=off -count=1 -shuffle=$(SEED) -timeout 60m -cpu 2 -parallel 4
 # Without these options, a program that is built with -race sleeps for a second before it exits, and
