@@ -279,6 +279,7 @@ const (
 	PullVersion = 15
 	// IPv6Version lets a zone give its tasks IPv6 towards the outside.
 	IPv6Version = 15
-	// JoinRecordVersion remembers when a removed node had joined, and with which token.
+	// JoinRecordVersion keeps in a node's tombstone when the node joined, with which token, and to
+	// which zone it was moving.
 	JoinRecordVersion = 15
 )

@@ -4326,7 +4326,10 @@ type Tombstone struct {
 	JoinedNs int64 `protobuf:"varint,13,opt,name=joined_ns,json=joinedNs,proto3" json:"joined_ns,omitempty"`
 	// A copy of Node.token_id. Set by the store.
 	// Requires apply version 15.
-	TokenId       string `protobuf:"bytes,14,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	TokenId string `protobuf:"bytes,14,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	// A copy of Node.next_zone. Set by the store.
+	// Requires apply version 15.
+	NextZone      string `protobuf:"bytes,15,opt,name=next_zone,json=nextZone,proto3" json:"next_zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4483,6 +4486,13 @@ func (x *Tombstone) GetJoinedNs() int64 {
 func (x *Tombstone) GetTokenId() string {
 	if x != nil {
 		return x.TokenId
+	}
+	return ""
+}
+
+func (x *Tombstone) GetNextZone() string {
+	if x != nil {
+		return x.NextZone
 	}
 	return ""
 }
@@ -10998,7 +11008,7 @@ const file_objects_proto_rawDesc = "" +
 	"generation\x18\x03 \x01(\x04R\n" +
 	"generation\x12\x1d\n" +
 	"\n" +
-	"revoked_ns\x18\x04 \x01(\x03R\trevokedNs\"\xfc\x04\n" +
+	"revoked_ns\x18\x04 \x01(\x03R\trevokedNs\"\x99\x05\n" +
 	"\tTombstone\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1a\n" +
@@ -11024,7 +11034,8 @@ const file_objects_proto_rawDesc = "" +
 	"\fmanager_keys\x18\f \x01(\v2\x16.warden.v1.ManagerKeysR\vmanagerKeys\x12*\n" +
 	"\x06strays\x18\x8d\x01 \x01(\x0e2\x11.warden.v1.StraysR\x06strays\x12\x1b\n" +
 	"\tjoined_ns\x18\r \x01(\x03R\bjoinedNs\x12\x19\n" +
-	"\btoken_id\x18\x0e \x01(\tR\atokenId\"d\n" +
+	"\btoken_id\x18\x0e \x01(\tR\atokenId\x12\x1b\n" +
+	"\tnext_zone\x18\x0f \x01(\tR\bnextZone\"d\n" +
 	"\vManagerKeys\x12\x14\n" +
 	"\x05roots\x18\x01 \x03(\fR\x05roots\x12\x1b\n" +
 	"\thsm_roots\x18\x02 \x03(\fR\bhsmRoots\x12\"\n" +

@@ -112,6 +112,17 @@ func TestALateMarkRevokesTheTokenOfTheJoin(t *testing.T) {
 	}
 }
 
+func TestALateMarkRevokesTheTokensOfAnUnfinishedMove(t *testing.T) {
+	box, token := worker("box"), storetest.Token(api.Role_ROLE_WORKER)
+	box.NextZone, token.Zone = "lab", "lab"
+	w := newWorld(t, storetest.Zone("lab"), box, token)
+	do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: "box", Force: true})
+	do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: "box", Compromised: true})
+	if w.store.View().Token(token.Id).RevokedNs == 0 {
+		t.Error("a token for the zone to which the node was moving is still valid")
+	}
+}
+
 // The token of the join is revoked even though the maintainer may not see it.
 func TestAMaintainersEvictionRevokesTheTokenOfTheJoin(t *testing.T) {
 	w := newMovedHost(t, warden.ApplyVersion)

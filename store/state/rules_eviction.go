@@ -39,5 +39,5 @@ func revokeTokensOfHost(x *tx, n *api.Node, removal *api.Tombstone) {
 // RemovedNode returns those fields of a removed node's record that its tombstone keeps.
 func RemovedNode(t *api.Tombstone) *api.Node {
 	return &api.Node{Id: t.GetId(), Meta: &api.Meta{CreatedNs: t.GetJoinedNs()}, Hostname: t.GetHostname(),
-		Role: t.GetRole(), Zone: t.GetZone(), WasManager: t.GetWasManager(), TokenId: t.GetTokenId()}
+		Role: t.GetRole(), Zone: t.GetZone(), NextZone: t.GetNextZone(), WasManager: t.GetWasManager(), TokenId: t.GetTokenId()}
 }

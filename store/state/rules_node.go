@@ -267,7 +267,8 @@ func ruleTombstone(x *tx, old, next *api.Tombstone) error {
 		next.Strays = node.GetStrays()
 	}
 	if x.version() >= warden.JoinRecordVersion {
-		next.JoinedNs, next.TokenId = node.GetMeta().GetCreatedNs(), node.GetTokenId()
+		next.JoinedNs = node.GetMeta().GetCreatedNs()
+		next.TokenId, next.NextZone = node.GetTokenId(), node.GetNextZone()
 	}
 	revokeTokensOfHost(x, node, next)
 	if node.EffectiveRole() == api.Role_ROLE_MANAGER {

@@ -650,6 +650,8 @@ func ruleOf(field string) Rule {
 		return Rule{Since: 15}
 	case "warden.v1.Tombstone.token_id":
 		return Rule{Since: 15}
+	case "warden.v1.Tombstone.next_zone":
+		return Rule{Since: 15}
 	case "warden.v1.Zone.task_policy":
 		return Rule{Since: 4}
 	case "warden.v1.Zone.offline_limit_ns":
