@@ -25,6 +25,10 @@ func wantGap(t *testing.T, err error, code warden.Code, from, to uint64) {
 	}
 }
 
+// sameSegments runs a test whose replicas must start their segments at the same records. It uses a
+// fake clock, because a writer that wakes between two records ends a block there.
+func sameSegments(t *testing.T, test func(*testing.T)) { synctest.Test(t, test) }
+
 func TestGapAfterAnInstalledSnapshot(t *testing.T) {
 	for _, c := range []struct{ had, first uint64 }{{0, 1}, {14, 1}, {14, 27}} {
 		h := newHistory()
@@ -124,21 +128,23 @@ func TestDamagedHeaderIsRestored(t *testing.T) {
 
 // Files that authenticate do not count if they belong to another node or another history.
 func TestForeignSegments(t *testing.T) {
-	h, other := newHistory(), newHistory()
-	other.action = "remove service"
-	r, twin := newReplica(t, h), newReplica(t, other)
-	twin.keys = r.keys
-	twin.restart()
-	h.add(30, r)
-	other.add(30, twin)
-	r.takeSnapshot()
-	twin.takeSnapshot()
-	r.replace(r.names()[0], twin.content(twin.names()[0]))
-	r.restart()
-	wantGap(t, r.Check(t.Context()), warden.CodeUnavailable, 1, r.firstOf(1)-1)
-	twin.node = "another"
-	twin.restart()
-	wantGap(t, twin.Check(t.Context()), warden.CodeUnavailable, 1, 30)
+	sameSegments(t, func(t *testing.T) {
+		h, other := newHistory(), newHistory()
+		other.action = "remove service"
+		r, twin := newReplica(t, h), newReplica(t, other)
+		twin.keys = r.keys
+		twin.restart()
+		h.add(30, r)
+		other.add(30, twin)
+		r.takeSnapshot()
+		twin.takeSnapshot()
+		r.replace(r.names()[0], twin.content(twin.names()[0]))
+		r.restart()
+		wantGap(t, r.Check(t.Context()), warden.CodeUnavailable, 1, r.firstOf(1)-1)
+		twin.node = "another"
+		twin.restart()
+		wantGap(t, twin.Check(t.Context()), warden.CodeUnavailable, 1, 30)
+	})
 }
 
 func TestFetchRefusesWhatDoesNotFit(t *testing.T) {
@@ -181,47 +187,49 @@ func TestFetchRefusesWhatDoesNotFit(t *testing.T) {
 // Missing records give [unavailable] at first, and [corrupt] once every manager is known to lack
 // them. Putting the file back, or pruning past it, closes the gap.
 func TestLostRange(t *testing.T) {
-	h := newHistory()
-	peer, r := newReplica(t, h), newReplica(t, h)
-	h.add(60, peer, r)
-	r.takeSnapshot()
-	peer.takeSnapshot()
-	name, from, to := r.names()[1], r.firstOf(1), r.firstOf(2)-1
-	backup := r.content(name)
-	r.must(errors.Join(r.files.Remove(name), peer.files.Remove(name)))
-	wantGap(t, r.Check(t.Context()), warden.CodeUnavailable, from, to)
+	sameSegments(t, func(t *testing.T) {
+		h := newHistory()
+		peer, r := newReplica(t, h), newReplica(t, h)
+		h.add(60, peer, r)
+		r.takeSnapshot()
+		peer.takeSnapshot()
+		name, from, to := r.names()[1], r.firstOf(1), r.firstOf(2)-1
+		backup := r.content(name)
+		r.must(errors.Join(r.files.Remove(name), peer.files.Remove(name)))
+		wantGap(t, r.Check(t.Context()), warden.CodeUnavailable, from, to)
 
-	all := sources(peer)
-	all["down"] = func(context.Context, *api.FetchAuditRequest, func(*api.AuditPiece) error) error {
-		return warden.Errorf(warden.CodeUnavailable, "", "connection refused")
-	}
-	r.Mend(t.Context(), all)
-	if text := r.Health().Trouble(); !strings.Contains(text, "fetching from down: connection refused") {
-		t.Errorf("Trouble = %q, want the manager that is down", text)
-	}
-	r.Mend(t.Context(), sources(peer))
-	wantGap(t, r.Check(t.Context()), warden.CodeCorrupt, from, to)
-	if held := r.Health().Held(); len(held) != 2 || held[0].From != 1 || held[0].To != from-1 || held[1].From != to+1 || held[1].To != 60 {
-		t.Errorf("Held = %v, want all but %d to %d", held, from, to)
-	}
+		all := sources(peer)
+		all["down"] = func(context.Context, *api.FetchAuditRequest, func(*api.AuditPiece) error) error {
+			return warden.Errorf(warden.CodeUnavailable, "", "connection refused")
+		}
+		r.Mend(t.Context(), all)
+		if text := r.Health().Trouble(); !strings.Contains(text, "fetching from down: connection refused") {
+			t.Errorf("Trouble = %q, want the manager that is down", text)
+		}
+		r.Mend(t.Context(), sources(peer))
+		wantGap(t, r.Check(t.Context()), warden.CodeCorrupt, from, to)
+		if held := r.Health().Held(); len(held) != 2 || held[0].From != 1 || held[0].To != from-1 || held[1].From != to+1 || held[1].To != 60 {
+			t.Errorf("Held = %v, want all but %d to %d", held, from, to)
+		}
 
-	// The gap hinders neither snapshots nor searches elsewhere.
-	h.add(1, r)
-	r.takeSnapshot()
-	if got, err := r.scan(auditlog.Range{SinceNs: h.now.UnixNano()}); err != nil || len(got) == 0 {
-		t.Errorf("Scan of the last second = %d records, %v", len(got), err)
-	}
-	_, err := r.scan(auditlog.Range{SinceNs: epoch.Add(time.Duration(to) * time.Second).UnixNano()})
-	wantGap(t, err, warden.CodeCorrupt, from, to)
+		// The gap hinders neither snapshots nor searches elsewhere.
+		h.add(1, r)
+		r.takeSnapshot()
+		if got, err := r.scan(auditlog.Range{SinceNs: h.now.UnixNano()}); err != nil || len(got) == 0 {
+			t.Errorf("Scan of the last second = %d records, %v", len(got), err)
+		}
+		_, err := r.scan(auditlog.Range{SinceNs: epoch.Add(time.Duration(to) * time.Second).UnixNano()})
+		wantGap(t, err, warden.CodeCorrupt, from, to)
 
-	r.replace(name, backup)
-	if !r.Mend(t.Context(), nil) {
-		t.Error("Mend does not find the file that was put back")
-	}
-	r.wantAll()
-	peer.Append(nil, to+1)
-	h.lines = h.lines[:60]
-	peer.wantAll()
+		r.replace(name, backup)
+		if !r.Mend(t.Context(), nil) {
+			t.Error("Mend does not find the file that was put back")
+		}
+		r.wantAll()
+		peer.Append(nil, to+1)
+		h.lines = h.lines[:60]
+		peer.wantAll()
+	})
 }
 
 // The header of the segment that was active at a stop does not say where the segment ends. If the
