@@ -147,6 +147,10 @@ func Hosts(t testing.TB, count int) (hosts []Host) {
 		h.Do(t, func() error {
 			// else the address is tried for a second
 			_ = os.WriteFile("/proc/sys/net/ipv6/conf/eth0/accept_dad", []byte("0"), 0)
+			// The usual range has the tunnels' ports, so a test's client could take one by chance.
+			if err := os.WriteFile("/proc/sys/net/ipv4/ip_local_port_range", []byte("32768 49999"), 0); err != nil {
+				return err
+			}
 			return errors.Join(setUp("lo"), Address("eth0", h.IP()+"/24"), Address("eth0", h.IPv6()+"/64"))
 		})
 		hosts = append(hosts, h)
