@@ -25,10 +25,6 @@ func wantGap(t *testing.T, err error, code warden.Code, from, to uint64) {
 	}
 }
 
-// sameSegments runs a test whose replicas must start their segments at the same records. It uses a
-// fake clock, because a writer that wakes between two records ends a block there.
-func sameSegments(t *testing.T, test func(*testing.T)) { synctest.Test(t, test) }
-
 func TestGapAfterAnInstalledSnapshot(t *testing.T) {
 	for _, c := range []struct{ had, first uint64 }{{0, 1}, {14, 1}, {14, 27}} {
 		h := newHistory()
@@ -128,7 +124,9 @@ func TestDamagedHeaderIsRestored(t *testing.T) {
 
 // Files that authenticate do not count if they belong to another node or another history.
 func TestForeignSegments(t *testing.T) {
-	sameSegments(t, func(t *testing.T) {
+	// Both replicas must start their segments at the same records. With a real clock, a replica's
+	// background writer can wake early and move a segment's start.
+	synctest.Test(t, func(t *testing.T) {
 		h, other := newHistory(), newHistory()
 		other.action = "remove service"
 		r, twin := newReplica(t, h), newReplica(t, other)
@@ -187,7 +185,8 @@ func TestFetchRefusesWhatDoesNotFit(t *testing.T) {
 // Missing records give [unavailable] at first, and [corrupt] once every manager is known to lack
 // them. Putting the file back, or pruning past it, closes the gap.
 func TestLostRange(t *testing.T) {
-	sameSegments(t, func(t *testing.T) {
+	// The fake clock gives both replicas the same segments, as in TestForeignSegments.
+	synctest.Test(t, func(t *testing.T) {
 		h := newHistory()
 		peer, r := newReplica(t, h), newReplica(t, h)
 		h.add(60, peer, r)

@@ -147,7 +147,8 @@ func Hosts(t testing.TB, count int) (hosts []Host) {
 		h.Do(t, func() error {
 			// else the address is tried for a second
 			_ = os.WriteFile("/proc/sys/net/ipv6/conf/eth0/accept_dad", []byte("0"), 0)
-			// The usual range has the tunnels' ports, so a test's client could take one by chance.
+			// The kernel gives a client a random port from this range. The default range includes
+			// 51820 and 51821, which the tunnels need.
 			if err := os.WriteFile("/proc/sys/net/ipv4/ip_local_port_range", []byte("32768 49999"), 0); err != nil {
 				return err
 			}
