@@ -204,6 +204,10 @@ const (
 	IdentityBundleMax  = 8   // CAs in the trust bundle
 	IdentityBatchMax   = 256 // keys or SVIDs in one message between a node and a manager
 
+	CompanyDomainsMax = 64  // domains of one company CA
+	CompanyIssuersMax = 256 // company CAs that have neither expired nor been revoked
+	CompanyCertsMax   = 64  // certificates in the files of one installation
+
 	IdentityTokenTTL = time.Hour // lifetime of a JWT-SVID, unless X.509-SVIDs have a shorter one
 	AudiencesMax     = 8         // audiences of one service
 	ZoneAudiencesMax = 64        // audiences that one zone allows

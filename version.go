@@ -282,4 +282,6 @@ const (
 	// JoinRecordVersion keeps in a node's tombstone when the node joined, with which token, and to
 	// which zone it was moving.
 	JoinRecordVersion = 15
+	// CompanyCAVersion adds the company CA, and the second certificate that it gives to tasks.
+	CompanyCAVersion = 15
 )

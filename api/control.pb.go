@@ -1809,8 +1809,10 @@ type UpdateClusterRequest struct {
 	ReleaseBrake bool `protobuf:"varint,151,opt,name=release_brake,json=releaseBrake,proto3" json:"release_brake,omitempty"`
 	// See Cluster.force_rotate_base. It only grows. Ignored before apply version 13.
 	ForceRotateBase uint64 `protobuf:"varint,144,opt,name=force_rotate_base,json=forceRotateBase,proto3" json:"force_rotate_base,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// If set, the request must have no other field. Managers before apply version 15 ignore it.
+	CompanyCa     *CompanyChange `protobuf:"bytes,145,opt,name=company_ca,json=companyCa,proto3" json:"company_ca,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateClusterRequest) Reset() {
@@ -1967,6 +1969,13 @@ func (x *UpdateClusterRequest) GetForceRotateBase() uint64 {
 		return x.ForceRotateBase
 	}
 	return 0
+}
+
+func (x *UpdateClusterRequest) GetCompanyCa() *CompanyChange {
+	if x != nil {
+		return x.CompanyCa
+	}
+	return nil
 }
 
 type RotateUnlockKeyRequest struct {
@@ -8325,7 +8334,7 @@ var File_control_proto protoreflect.FileDescriptor
 
 const file_control_proto_rawDesc = "" +
 	"\n" +
-	"\rcontrol.proto\x12\twarden.v1\x1a\x10call_rules.proto\x1a\robjects.proto\x1a\vquota.proto\x1a\x10zone_owned.proto\x1a\frounds.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
+	"\rcontrol.proto\x12\twarden.v1\x1a\x10call_rules.proto\x1a\x10company_ca.proto\x1a\robjects.proto\x1a\vquota.proto\x1a\x10zone_owned.proto\x1a\frounds.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
 	"exec.proto\x1a\rfinding.proto\x1a\x15volume_transfer.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\x0eidentity.proto\x1a\rmetrics.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
 	"oidc.proto\x1a\n" +
 	"node.proto\"\xc7\x01\n" +
@@ -8469,7 +8478,7 @@ const file_control_proto_rawDesc = "" +
 	"\x05notes\x18\x06 \x03(\tR\x05notes\"J\n" +
 	"\x10ReferenceRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x18\n" +
-	"\aversion\x18\x14 \x01(\x04R\aversion\"\xf0\x06\n" +
+	"\aversion\x18\x14 \x01(\x04R\aversion\"\xaa\a\n" +
 	"\x14UpdateClusterRequest\x12\x1e\n" +
 	"\vleaf_ttl_ns\x18\x01 \x01(\x03R\tleafTtlNs\x12\x1f\n" +
 	"\bautolock\x18\x02 \x01(\bH\x00R\bautolock\x88\x01\x01\x12)\n" +
@@ -8489,7 +8498,9 @@ const file_control_proto_rawDesc = "" +
 	"\x0fidentity_issuer\x18\x8e\x01 \x01(\tH\x03R\x0eidentityIssuer\x88\x01\x01\x12\"\n" +
 	"\fheartbeat_ns\x18\x96\x01 \x01(\x03R\vheartbeatNs\x12$\n" +
 	"\rrelease_brake\x18\x97\x01 \x01(\bR\freleaseBrake\x12+\n" +
-	"\x11force_rotate_base\x18\x90\x01 \x01(\x04R\x0fforceRotateBaseB\v\n" +
+	"\x11force_rotate_base\x18\x90\x01 \x01(\x04R\x0fforceRotateBase\x128\n" +
+	"\n" +
+	"company_ca\x18\x91\x01 \x01(\v2\x18.warden.v1.CompanyChangeR\tcompanyCaB\v\n" +
 	"\t_autolockB\x0e\n" +
 	"\f_auto_unlockB\x12\n" +
 	"\x10_shares_requiredB\x12\n" +
@@ -9339,71 +9350,72 @@ var file_control_proto_goTypes = []any{
 	(*KeyShares)(nil),                 // 104: warden.v1.KeyShares
 	(PlacementStrategy)(0),            // 105: warden.v1.PlacementStrategy
 	(*QuotaChange)(nil),               // 106: warden.v1.QuotaChange
-	(RootPlace)(0),                    // 107: warden.v1.RootPlace
-	(OnDeadline)(0),                   // 108: warden.v1.OnDeadline
-	(*RootChain)(nil),                 // 109: warden.v1.RootChain
-	(Role)(0),                         // 110: warden.v1.Role
-	(Availability)(0),                 // 111: warden.v1.Availability
-	(*Exposure)(nil),                  // 112: warden.v1.Exposure
-	(*HostPort)(nil),                  // 113: warden.v1.HostPort
-	(*TaskPolicy)(nil),                // 114: warden.v1.TaskPolicy
-	(*Owned)(nil),                     // 115: warden.v1.Owned
-	(Confinement)(0),                  // 116: warden.v1.Confinement
-	(*ProtectedService)(nil),          // 117: warden.v1.ProtectedService
-	(*Zone)(nil),                      // 118: warden.v1.Zone
-	(*NetworkFinding)(nil),            // 119: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),               // 120: warden.v1.ServiceSpec
-	(*DeployMark)(nil),                // 121: warden.v1.DeployMark
-	(*AnswerExposure)(nil),            // 122: warden.v1.AnswerExposure
-	(*AddIssuerRequest)(nil),          // 123: warden.v1.AddIssuerRequest
-	(*CreateOperatorRequest)(nil),     // 124: warden.v1.CreateOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 125: warden.v1.UpdateOperatorRequest
-	(*SecretRecipe)(nil),              // 126: warden.v1.SecretRecipe
-	(*RoundOptions)(nil),              // 127: warden.v1.RoundOptions
-	(*Service)(nil),                   // 128: warden.v1.Service
-	(*Task)(nil),                      // 129: warden.v1.Task
-	(*ResumeRequest)(nil),             // 130: warden.v1.ResumeRequest
-	(*ApproveKeyRequest)(nil),         // 131: warden.v1.ApproveKeyRequest
-	(*VolumeTransferRequest)(nil),     // 132: warden.v1.VolumeTransferRequest
-	(*RestoreVolumeInput)(nil),        // 133: warden.v1.RestoreVolumeInput
-	(*UsageRequest)(nil),              // 134: warden.v1.UsageRequest
-	(*ExecInput)(nil),                 // 135: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 136: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 137: warden.v1.InviteOperatorRequest
-	(*WhoAmIRequest)(nil),             // 138: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 139: warden.v1.RenewKeyRequest
-	(*ExportKeyRequest)(nil),          // 140: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),        // 141: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 142: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 143: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 144: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 145: warden.v1.BackupInput
-	(*IdentityStatusRequest)(nil),     // 146: warden.v1.IdentityStatusRequest
-	(*RotateIdentityRequest)(nil),     // 147: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),      // 148: warden.v1.IssueIdentityRequest
-	(*PushCharterRequest)(nil),        // 149: warden.v1.PushCharterRequest
-	(*ReadCharterRequest)(nil),        // 150: warden.v1.ReadCharterRequest
-	(*VerifyZoneRequest)(nil),         // 151: warden.v1.VerifyZoneRequest
-	(*ResumeReply)(nil),               // 152: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 153: warden.v1.ImagesReply
-	(*TransferOutput)(nil),            // 154: warden.v1.TransferOutput
-	(*LogChunk)(nil),                  // 155: warden.v1.LogChunk
-	(*NodeUsage)(nil),                 // 156: warden.v1.NodeUsage
-	(*ExecOutput)(nil),                // 157: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 158: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 159: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 160: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 161: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 162: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 163: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 164: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 165: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 166: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 167: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 168: warden.v1.IssueIdentityReply
-	(*CharterProgress)(nil),           // 169: warden.v1.CharterProgress
-	(*ReadCharterReply)(nil),          // 170: warden.v1.ReadCharterReply
-	(*VerifyZoneReply)(nil),           // 171: warden.v1.VerifyZoneReply
+	(*CompanyChange)(nil),             // 107: warden.v1.CompanyChange
+	(RootPlace)(0),                    // 108: warden.v1.RootPlace
+	(OnDeadline)(0),                   // 109: warden.v1.OnDeadline
+	(*RootChain)(nil),                 // 110: warden.v1.RootChain
+	(Role)(0),                         // 111: warden.v1.Role
+	(Availability)(0),                 // 112: warden.v1.Availability
+	(*Exposure)(nil),                  // 113: warden.v1.Exposure
+	(*HostPort)(nil),                  // 114: warden.v1.HostPort
+	(*TaskPolicy)(nil),                // 115: warden.v1.TaskPolicy
+	(*Owned)(nil),                     // 116: warden.v1.Owned
+	(Confinement)(0),                  // 117: warden.v1.Confinement
+	(*ProtectedService)(nil),          // 118: warden.v1.ProtectedService
+	(*Zone)(nil),                      // 119: warden.v1.Zone
+	(*NetworkFinding)(nil),            // 120: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),               // 121: warden.v1.ServiceSpec
+	(*DeployMark)(nil),                // 122: warden.v1.DeployMark
+	(*AnswerExposure)(nil),            // 123: warden.v1.AnswerExposure
+	(*AddIssuerRequest)(nil),          // 124: warden.v1.AddIssuerRequest
+	(*CreateOperatorRequest)(nil),     // 125: warden.v1.CreateOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 126: warden.v1.UpdateOperatorRequest
+	(*SecretRecipe)(nil),              // 127: warden.v1.SecretRecipe
+	(*RoundOptions)(nil),              // 128: warden.v1.RoundOptions
+	(*Service)(nil),                   // 129: warden.v1.Service
+	(*Task)(nil),                      // 130: warden.v1.Task
+	(*ResumeRequest)(nil),             // 131: warden.v1.ResumeRequest
+	(*ApproveKeyRequest)(nil),         // 132: warden.v1.ApproveKeyRequest
+	(*VolumeTransferRequest)(nil),     // 133: warden.v1.VolumeTransferRequest
+	(*RestoreVolumeInput)(nil),        // 134: warden.v1.RestoreVolumeInput
+	(*UsageRequest)(nil),              // 135: warden.v1.UsageRequest
+	(*ExecInput)(nil),                 // 136: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 137: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 138: warden.v1.InviteOperatorRequest
+	(*WhoAmIRequest)(nil),             // 139: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 140: warden.v1.RenewKeyRequest
+	(*ExportKeyRequest)(nil),          // 141: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),        // 142: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 143: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 144: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 145: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 146: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 147: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 148: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 149: warden.v1.IssueIdentityRequest
+	(*PushCharterRequest)(nil),        // 150: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 151: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 152: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 153: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 154: warden.v1.ImagesReply
+	(*TransferOutput)(nil),            // 155: warden.v1.TransferOutput
+	(*LogChunk)(nil),                  // 156: warden.v1.LogChunk
+	(*NodeUsage)(nil),                 // 157: warden.v1.NodeUsage
+	(*ExecOutput)(nil),                // 158: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 159: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 160: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 161: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 162: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 163: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 164: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 165: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 166: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 167: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 168: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 169: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 170: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 171: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 172: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
 	95,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -9434,269 +9446,270 @@ var file_control_proto_depIdxs = []int32{
 	104, // 25: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
 	105, // 26: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
 	106, // 27: warden.v1.UpdateClusterRequest.default_quotas:type_name -> warden.v1.QuotaChange
-	104, // 28: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	107, // 29: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
-	108, // 30: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	109, // 31: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
-	110, // 32: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	111, // 33: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	88,  // 34: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	110, // 35: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	110, // 36: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	112, // 37: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
-	35,  // 38: warden.v1.RemoveNodeReply.credentials:type_name -> warden.v1.HostCredential
-	106, // 39: warden.v1.CreateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
-	113, // 40: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	114, // 41: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	115, // 42: warden.v1.CreateZoneRequest.owned:type_name -> warden.v1.Owned
-	106, // 43: warden.v1.UpdateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
-	113, // 44: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	113, // 45: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	116, // 46: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	117, // 47: warden.v1.UpdateZoneRequest.protect:type_name -> warden.v1.ProtectedService
-	117, // 48: warden.v1.UpdateZoneRequest.withdraw:type_name -> warden.v1.ProtectedService
-	115, // 49: warden.v1.UpdateZoneRequest.owned_remove:type_name -> warden.v1.Owned
-	115, // 50: warden.v1.UpdateZoneRequest.owned_add:type_name -> warden.v1.Owned
-	118, // 51: warden.v1.UpdateZoneRequest.replacement:type_name -> warden.v1.Zone
-	89,  // 52: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	90,  // 53: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
-	41,  // 54: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
-	41,  // 55: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	119, // 56: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	120, // 57: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	121, // 58: warden.v1.CreateServiceRequest.deploy:type_name -> warden.v1.DeployMark
-	120, // 59: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	122, // 60: warden.v1.UpdateServiceRequest.answer:type_name -> warden.v1.AnswerExposure
-	121, // 61: warden.v1.UpdateServiceRequest.deploy:type_name -> warden.v1.DeployMark
-	120, // 62: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
-	50,  // 63: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	52,  // 64: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
-	38,  // 65: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
-	56,  // 66: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
-	56,  // 67: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
-	58,  // 68: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
-	58,  // 69: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
-	42,  // 70: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
-	43,  // 71: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
-	20,  // 72: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
-	21,  // 73: warden.v1.PlanStep.update_cluster:type_name -> warden.v1.UpdateClusterRequest
-	36,  // 74: warden.v1.PlanStep.create_zone:type_name -> warden.v1.CreateZoneRequest
-	37,  // 75: warden.v1.PlanStep.update_zone:type_name -> warden.v1.UpdateZoneRequest
-	20,  // 76: warden.v1.PlanStep.remove_zone:type_name -> warden.v1.ReferenceRequest
-	123, // 77: warden.v1.PlanStep.add_issuer:type_name -> warden.v1.AddIssuerRequest
-	20,  // 78: warden.v1.PlanStep.remove_issuer:type_name -> warden.v1.ReferenceRequest
-	124, // 79: warden.v1.PlanStep.create_operator:type_name -> warden.v1.CreateOperatorRequest
-	125, // 80: warden.v1.PlanStep.update_operator:type_name -> warden.v1.UpdateOperatorRequest
-	20,  // 81: warden.v1.PlanStep.remove_operator:type_name -> warden.v1.ReferenceRequest
-	54,  // 82: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
-	3,   // 83: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
-	55,  // 84: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
-	91,  // 85: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	126, // 86: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	126, // 87: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	127, // 88: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
-	95,  // 89: warden.v1.RotateSecretRequest.revoked:type_name -> warden.v1.Kind
-	60,  // 90: warden.v1.RotateSecretReply.passed_over:type_name -> warden.v1.PassedOver
-	92,  // 91: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
-	59,  // 92: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	93,  // 93: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	66,  // 94: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	18,  // 95: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	68,  // 96: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	102, // 97: warden.v1.StatusReply.findings:type_name -> warden.v1.Finding
-	74,  // 98: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	75,  // 99: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	77,  // 100: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	78,  // 101: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	70,  // 102: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	72,  // 103: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	71,  // 104: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	72,  // 105: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	69,  // 106: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	69,  // 107: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	76,  // 108: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	69,  // 109: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	69,  // 110: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	69,  // 111: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	70,  // 112: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	73,  // 113: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	79,  // 114: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	81,  // 115: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
-	94,  // 116: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
-	95,  // 117: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	95,  // 118: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	85,  // 119: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	84,  // 120: warden.v1.Event.records:type_name -> warden.v1.EventRecords
-	128, // 121: warden.v1.EventRecords.service:type_name -> warden.v1.Service
-	129, // 122: warden.v1.EventRecords.task:type_name -> warden.v1.Task
-	96,  // 123: warden.v1.EventRecords.before:type_name -> warden.v1.Object
-	4,   // 124: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	12,  // 125: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	21,  // 126: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	22,  // 127: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	23,  // 128: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	24,  // 129: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	25,  // 130: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	26,  // 131: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	27,  // 132: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	28,  // 133: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	130, // 134: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
-	30,  // 135: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	20,  // 136: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	32,  // 137: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	20,  // 138: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	131, // 139: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
-	33,  // 140: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	36,  // 141: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	37,  // 142: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	20,  // 143: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	38,  // 144: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	20,  // 145: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	39,  // 146: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	42,  // 147: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	43,  // 148: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	44,  // 149: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	20,  // 150: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	20,  // 151: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	20,  // 152: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	46,  // 153: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	48,  // 154: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	51,  // 155: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	45,  // 156: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	56,  // 157: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	58,  // 158: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	20,  // 159: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	57,  // 160: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	56,  // 161: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	58,  // 162: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	20,  // 163: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	61,  // 164: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	61,  // 165: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	63,  // 166: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	20,  // 167: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
-	64,  // 168: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	132, // 169: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
-	133, // 170: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
-	132, // 171: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
-	65,  // 172: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	86,  // 173: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	80,  // 174: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	134, // 175: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
-	135, // 176: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	135, // 177: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	135, // 178: warden.v1.Control.Copy:input_type -> warden.v1.ExecInput
-	135, // 179: warden.v1.Control.Top:input_type -> warden.v1.ExecInput
-	136, // 180: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	20,  // 181: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	82,  // 182: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	137, // 183: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	125, // 184: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	20,  // 185: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	138, // 186: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	139, // 187: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	124, // 188: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	140, // 189: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	123, // 190: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
-	20,  // 191: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
-	141, // 192: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	142, // 193: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	143, // 194: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	6,   // 195: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
-	144, // 196: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	20,  // 197: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	145, // 198: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	146, // 199: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	147, // 200: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	148, // 201: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	149, // 202: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	150, // 203: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	151, // 204: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	8,   // 205: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	14,  // 206: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	19,  // 207: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	19,  // 208: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	19,  // 209: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	19,  // 210: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 211: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 212: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	19,  // 213: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	29,  // 214: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	152, // 215: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	31,  // 216: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	19,  // 217: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	19,  // 218: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	19,  // 219: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	19,  // 220: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	34,  // 221: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	19,  // 222: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	19,  // 223: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	19,  // 224: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	19,  // 225: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	19,  // 226: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	40,  // 227: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	19,  // 228: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	19,  // 229: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	19,  // 230: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	19,  // 231: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	19,  // 232: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	19,  // 233: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	47,  // 234: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	49,  // 235: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	53,  // 236: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	153, // 237: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	19,  // 238: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	59,  // 239: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	19,  // 240: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	19,  // 241: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	19,  // 242: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	59,  // 243: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	19,  // 244: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	62,  // 245: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	62,  // 246: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	19,  // 247: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	19,  // 248: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
-	19,  // 249: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	154, // 250: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
-	154, // 251: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
-	154, // 252: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
-	67,  // 253: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	87,  // 254: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	155, // 255: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	156, // 256: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
-	157, // 257: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	157, // 258: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	157, // 259: warden.v1.Control.Copy:output_type -> warden.v1.ExecOutput
-	157, // 260: warden.v1.Control.Top:output_type -> warden.v1.ExecOutput
-	158, // 261: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	19,  // 262: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	83,  // 263: warden.v1.Control.Events:output_type -> warden.v1.Event
-	159, // 264: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	19,  // 265: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	19,  // 266: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	160, // 267: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	161, // 268: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	19,  // 269: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	162, // 270: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	19,  // 271: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
-	19,  // 272: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
-	163, // 273: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	164, // 274: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	165, // 275: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	7,   // 276: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
-	19,  // 277: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	19,  // 278: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	166, // 279: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	167, // 280: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	19,  // 281: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	168, // 282: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	169, // 283: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	170, // 284: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	171, // 285: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	205, // [205:286] is the sub-list for method output_type
-	124, // [124:205] is the sub-list for method input_type
-	124, // [124:124] is the sub-list for extension type_name
-	124, // [124:124] is the sub-list for extension extendee
-	0,   // [0:124] is the sub-list for field type_name
+	107, // 28: warden.v1.UpdateClusterRequest.company_ca:type_name -> warden.v1.CompanyChange
+	104, // 29: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	108, // 30: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	109, // 31: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	110, // 32: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	111, // 33: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	112, // 34: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	88,  // 35: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	111, // 36: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	111, // 37: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	113, // 38: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	35,  // 39: warden.v1.RemoveNodeReply.credentials:type_name -> warden.v1.HostCredential
+	106, // 40: warden.v1.CreateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
+	114, // 41: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	115, // 42: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	116, // 43: warden.v1.CreateZoneRequest.owned:type_name -> warden.v1.Owned
+	106, // 44: warden.v1.UpdateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
+	114, // 45: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	114, // 46: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	117, // 47: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	118, // 48: warden.v1.UpdateZoneRequest.protect:type_name -> warden.v1.ProtectedService
+	118, // 49: warden.v1.UpdateZoneRequest.withdraw:type_name -> warden.v1.ProtectedService
+	116, // 50: warden.v1.UpdateZoneRequest.owned_remove:type_name -> warden.v1.Owned
+	116, // 51: warden.v1.UpdateZoneRequest.owned_add:type_name -> warden.v1.Owned
+	119, // 52: warden.v1.UpdateZoneRequest.replacement:type_name -> warden.v1.Zone
+	89,  // 53: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	90,  // 54: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	41,  // 55: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
+	41,  // 56: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
+	120, // 57: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	121, // 58: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	122, // 59: warden.v1.CreateServiceRequest.deploy:type_name -> warden.v1.DeployMark
+	121, // 60: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	123, // 61: warden.v1.UpdateServiceRequest.answer:type_name -> warden.v1.AnswerExposure
+	122, // 62: warden.v1.UpdateServiceRequest.deploy:type_name -> warden.v1.DeployMark
+	121, // 63: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	50,  // 64: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	52,  // 65: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
+	38,  // 66: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
+	56,  // 67: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
+	56,  // 68: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
+	58,  // 69: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
+	58,  // 70: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
+	42,  // 71: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
+	43,  // 72: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
+	20,  // 73: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
+	21,  // 74: warden.v1.PlanStep.update_cluster:type_name -> warden.v1.UpdateClusterRequest
+	36,  // 75: warden.v1.PlanStep.create_zone:type_name -> warden.v1.CreateZoneRequest
+	37,  // 76: warden.v1.PlanStep.update_zone:type_name -> warden.v1.UpdateZoneRequest
+	20,  // 77: warden.v1.PlanStep.remove_zone:type_name -> warden.v1.ReferenceRequest
+	124, // 78: warden.v1.PlanStep.add_issuer:type_name -> warden.v1.AddIssuerRequest
+	20,  // 79: warden.v1.PlanStep.remove_issuer:type_name -> warden.v1.ReferenceRequest
+	125, // 80: warden.v1.PlanStep.create_operator:type_name -> warden.v1.CreateOperatorRequest
+	126, // 81: warden.v1.PlanStep.update_operator:type_name -> warden.v1.UpdateOperatorRequest
+	20,  // 82: warden.v1.PlanStep.remove_operator:type_name -> warden.v1.ReferenceRequest
+	54,  // 83: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
+	3,   // 84: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
+	55,  // 85: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
+	91,  // 86: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	127, // 87: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	127, // 88: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	128, // 89: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
+	95,  // 90: warden.v1.RotateSecretRequest.revoked:type_name -> warden.v1.Kind
+	60,  // 91: warden.v1.RotateSecretReply.passed_over:type_name -> warden.v1.PassedOver
+	92,  // 92: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	59,  // 93: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	93,  // 94: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	66,  // 95: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	18,  // 96: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	68,  // 97: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	102, // 98: warden.v1.StatusReply.findings:type_name -> warden.v1.Finding
+	74,  // 99: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	75,  // 100: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	77,  // 101: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	78,  // 102: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	70,  // 103: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	72,  // 104: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	71,  // 105: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	72,  // 106: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	69,  // 107: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	69,  // 108: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	76,  // 109: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	69,  // 110: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	69,  // 111: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	69,  // 112: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	70,  // 113: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	73,  // 114: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	79,  // 115: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	81,  // 116: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
+	94,  // 117: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
+	95,  // 118: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	95,  // 119: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	85,  // 120: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	84,  // 121: warden.v1.Event.records:type_name -> warden.v1.EventRecords
+	129, // 122: warden.v1.EventRecords.service:type_name -> warden.v1.Service
+	130, // 123: warden.v1.EventRecords.task:type_name -> warden.v1.Task
+	96,  // 124: warden.v1.EventRecords.before:type_name -> warden.v1.Object
+	4,   // 125: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	12,  // 126: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	21,  // 127: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	22,  // 128: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	23,  // 129: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	24,  // 130: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	25,  // 131: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	26,  // 132: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	27,  // 133: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	28,  // 134: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	131, // 135: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
+	30,  // 136: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	20,  // 137: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	32,  // 138: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	20,  // 139: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	132, // 140: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
+	33,  // 141: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	36,  // 142: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	37,  // 143: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	20,  // 144: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	38,  // 145: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	20,  // 146: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	39,  // 147: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	42,  // 148: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	43,  // 149: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	44,  // 150: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	20,  // 151: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	20,  // 152: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	20,  // 153: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	46,  // 154: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	48,  // 155: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	51,  // 156: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	45,  // 157: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	56,  // 158: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	58,  // 159: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	20,  // 160: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	57,  // 161: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	56,  // 162: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	58,  // 163: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	20,  // 164: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	61,  // 165: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	61,  // 166: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	63,  // 167: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	20,  // 168: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
+	64,  // 169: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	133, // 170: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
+	134, // 171: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
+	133, // 172: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
+	65,  // 173: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	86,  // 174: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	80,  // 175: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	135, // 176: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
+	136, // 177: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	136, // 178: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	136, // 179: warden.v1.Control.Copy:input_type -> warden.v1.ExecInput
+	136, // 180: warden.v1.Control.Top:input_type -> warden.v1.ExecInput
+	137, // 181: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	20,  // 182: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	82,  // 183: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	138, // 184: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	126, // 185: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	20,  // 186: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	139, // 187: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	140, // 188: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	125, // 189: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	141, // 190: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	124, // 191: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
+	20,  // 192: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
+	142, // 193: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	143, // 194: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	144, // 195: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	6,   // 196: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
+	145, // 197: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	20,  // 198: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	146, // 199: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	147, // 200: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	148, // 201: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	149, // 202: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	150, // 203: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	151, // 204: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	152, // 205: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	8,   // 206: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	14,  // 207: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	19,  // 208: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	19,  // 209: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	19,  // 210: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	19,  // 211: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 212: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 213: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	19,  // 214: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	29,  // 215: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	153, // 216: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	31,  // 217: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	19,  // 218: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	19,  // 219: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	19,  // 220: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	19,  // 221: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	34,  // 222: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	19,  // 223: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	19,  // 224: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	19,  // 225: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	19,  // 226: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	19,  // 227: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	40,  // 228: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	19,  // 229: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	19,  // 230: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	19,  // 231: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	19,  // 232: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	19,  // 233: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	19,  // 234: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	47,  // 235: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	49,  // 236: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	53,  // 237: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	154, // 238: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	19,  // 239: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	59,  // 240: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	19,  // 241: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	19,  // 242: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	19,  // 243: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	59,  // 244: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	19,  // 245: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	62,  // 246: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	62,  // 247: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	19,  // 248: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	19,  // 249: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	19,  // 250: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	155, // 251: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
+	155, // 252: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
+	155, // 253: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
+	67,  // 254: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	87,  // 255: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	156, // 256: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	157, // 257: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
+	158, // 258: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	158, // 259: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	158, // 260: warden.v1.Control.Copy:output_type -> warden.v1.ExecOutput
+	158, // 261: warden.v1.Control.Top:output_type -> warden.v1.ExecOutput
+	159, // 262: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	19,  // 263: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	83,  // 264: warden.v1.Control.Events:output_type -> warden.v1.Event
+	160, // 265: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	19,  // 266: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	19,  // 267: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	161, // 268: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	162, // 269: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	19,  // 270: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	163, // 271: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	19,  // 272: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
+	19,  // 273: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
+	164, // 274: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	165, // 275: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	166, // 276: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	7,   // 277: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
+	19,  // 278: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	19,  // 279: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	167, // 280: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	168, // 281: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	19,  // 282: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	169, // 283: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	170, // 284: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	171, // 285: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	172, // 286: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	206, // [206:287] is the sub-list for method output_type
+	125, // [125:206] is the sub-list for method input_type
+	125, // [125:125] is the sub-list for extension type_name
+	125, // [125:125] is the sub-list for extension extendee
+	0,   // [0:125] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }
@@ -9704,6 +9717,7 @@ func file_control_proto_init() {
 	if File_control_proto != nil {
 		return
 	}
+	file_company_ca_proto_init()
 	file_objects_proto_init()
 	file_quota_proto_init()
 	file_zone_owned_proto_init()

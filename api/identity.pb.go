@@ -547,7 +547,12 @@ type IdentifyRequest struct {
 	// The audiences that the node's zone allows.
 	Audiences []string `protobuf:"bytes,10,rep,name=audiences,proto3" json:"audiences,omitempty"`
 	// The answers to IdentifyReply.tokens_due.
-	Tokens        []*TaskTokens `protobuf:"bytes,11,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	Tokens []*TaskTokens `protobuf:"bytes,11,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	// The IDs of the node's tasks that get a company certificate together with each SVID.
+	CompanyTasks []string `protobuf:"bytes,12,rep,name=company_tasks,json=companyTasks,proto3" json:"company_tasks,omitempty"`
+	// The certificates that follow the leaf in company.pem, in DER: the company CA that signs, and
+	// the CAs above it without the root. Empty if company_tasks is empty.
+	CompanyChain  [][]byte `protobuf:"bytes,13,rep,name=company_chain,json=companyChain,proto3" json:"company_chain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -659,6 +664,20 @@ func (x *IdentifyRequest) GetTokens() []*TaskTokens {
 	return nil
 }
 
+func (x *IdentifyRequest) GetCompanyTasks() []string {
+	if x != nil {
+		return x.CompanyTasks
+	}
+	return nil
+}
+
+func (x *IdentifyRequest) GetCompanyChain() [][]byte {
+	if x != nil {
+		return x.CompanyChain
+	}
+	return nil
+}
+
 // TaskTokens has a new token for each audience of a task that the task's zone allows.
 type TaskTokens struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -729,9 +748,13 @@ type TaskSVID struct {
 	// The certificate in DER. Empty if the manager refuses.
 	Cert []byte `protobuf:"bytes,2,opt,name=cert,proto3" json:"cert,omitempty"`
 	// Why the manager refuses.
-	Refusal       string `protobuf:"bytes,3,opt,name=refusal,proto3" json:"refusal,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Refusal string `protobuf:"bytes,3,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// The company certificate for the same key, in DER. Empty if the task gets none.
+	CompanyCert []byte `protobuf:"bytes,4,opt,name=company_cert,json=companyCert,proto3" json:"company_cert,omitempty"`
+	// Why the task gets no company certificate although IdentifyRequest.company_tasks lists it.
+	CompanyFailure string `protobuf:"bytes,5,opt,name=company_failure,json=companyFailure,proto3" json:"company_failure,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *TaskSVID) Reset() {
@@ -781,6 +804,20 @@ func (x *TaskSVID) GetCert() []byte {
 func (x *TaskSVID) GetRefusal() string {
 	if x != nil {
 		return x.Refusal
+	}
+	return ""
+}
+
+func (x *TaskSVID) GetCompanyCert() []byte {
+	if x != nil {
+		return x.CompanyCert
+	}
+	return nil
+}
+
+func (x *TaskSVID) GetCompanyFailure() string {
+	if x != nil {
+		return x.CompanyFailure
 	}
 	return ""
 }
@@ -1033,8 +1070,10 @@ type IdentityStatusReply struct {
 	// for nobody. 0 without a rotation.
 	StepEarliestNs int64 `protobuf:"varint,9,opt,name=step_earliest_ns,json=stepEarliestNs,proto3" json:"step_earliest_ns,omitempty"`
 	StepLatestNs   int64 `protobuf:"varint,10,opt,name=step_latest_ns,json=stepLatestNs,proto3" json:"step_latest_ns,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The company CA without its keys. Absent if the cluster has none.
+	CompanyCa     *CompanyCA `protobuf:"bytes,11,opt,name=company_ca,json=companyCa,proto3" json:"company_ca,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *IdentityStatusReply) Reset() {
@@ -1135,6 +1174,13 @@ func (x *IdentityStatusReply) GetStepLatestNs() int64 {
 		return x.StepLatestNs
 	}
 	return 0
+}
+
+func (x *IdentityStatusReply) GetCompanyCa() *CompanyCA {
+	if x != nil {
+		return x.CompanyCa
+	}
+	return nil
 }
 
 // ServiceIdentity says how the tasks of a service follow the workload CA. The numbers count tasks.
@@ -1565,7 +1611,7 @@ var File_identity_proto protoreflect.FileDescriptor
 
 const file_identity_proto_rawDesc = "" +
 	"\n" +
-	"\x0eidentity.proto\x12\twarden.v1\x1a\freload.proto\"\xe5\x01\n" +
+	"\x0eidentity.proto\x12\twarden.v1\x1a\x10company_ca.proto\x1a\freload.proto\"\xe5\x01\n" +
 	"\fTaskIdentity\x12\x15\n" +
 	"\x03uid\x18\x01 \x01(\rH\x00R\x03uid\x88\x01\x01\x12\x15\n" +
 	"\x03gid\x18\x02 \x01(\rH\x01R\x03gid\x88\x01\x01\x12\x12\n" +
@@ -1615,7 +1661,7 @@ const file_identity_proto_rawDesc = "" +
 	"\fnot_after_ns\x18\x04 \x01(\x03R\n" +
 	"notAfterNs\x12\"\n" +
 	"\rissuer_key_id\x18\x05 \x01(\fR\vissuerKeyId\x12\x19\n" +
-	"\bkey_hash\x18\x06 \x01(\fR\akeyHash\"\xea\x02\n" +
+	"\bkey_hash\x18\x06 \x01(\fR\akeyHash\"\xb4\x03\n" +
 	"\x0fIdentifyRequest\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x16\n" +
 	"\x06bundle\x18\x02 \x03(\fR\x06bundle\x12\"\n" +
@@ -1630,16 +1676,20 @@ const file_identity_proto_rawDesc = "" +
 	"\x06issuer\x18\t \x01(\tR\x06issuer\x12\x1c\n" +
 	"\taudiences\x18\n" +
 	" \x03(\tR\taudiences\x12-\n" +
-	"\x06tokens\x18\v \x03(\v2\x15.warden.v1.TaskTokensR\x06tokens\"W\n" +
+	"\x06tokens\x18\v \x03(\v2\x15.warden.v1.TaskTokensR\x06tokens\x12#\n" +
+	"\rcompany_tasks\x18\f \x03(\tR\fcompanyTasks\x12#\n" +
+	"\rcompany_chain\x18\r \x03(\fR\fcompanyChain\"W\n" +
 	"\n" +
 	"TaskTokens\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x16\n" +
 	"\x06tokens\x18\x02 \x03(\tR\x06tokens\x12\x18\n" +
-	"\arefusal\x18\x03 \x01(\tR\arefusal\"Q\n" +
+	"\arefusal\x18\x03 \x01(\tR\arefusal\"\x9d\x01\n" +
 	"\bTaskSVID\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04cert\x18\x02 \x01(\fR\x04cert\x12\x18\n" +
-	"\arefusal\x18\x03 \x01(\tR\arefusal\"\xa6\x01\n" +
+	"\arefusal\x18\x03 \x01(\tR\arefusal\x12!\n" +
+	"\fcompany_cert\x18\x04 \x01(\fR\vcompanyCert\x12'\n" +
+	"\x0fcompany_failure\x18\x05 \x01(\tR\x0ecompanyFailure\"\xa6\x01\n" +
 	"\rIdentifyReply\x12&\n" +
 	"\x04keys\x18\x01 \x03(\v2\x12.warden.v1.TaskKeyR\x04keys\x12\x18\n" +
 	"\asettled\x18\x02 \x01(\bR\asettled\x12\x15\n" +
@@ -1656,7 +1706,7 @@ const file_identity_proto_rawDesc = "" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x1d\n" +
 	"\n" +
 	"expires_ns\x18\x02 \x01(\x03R\texpiresNs\"\x17\n" +
-	"\x15IdentityStatusRequest\"\xff\x02\n" +
+	"\x15IdentityStatusRequest\"\xb4\x03\n" +
 	"\x13IdentityStatusReply\x12!\n" +
 	"\ftrust_domain\x18\x01 \x01(\tR\vtrustDomain\x12\x15\n" +
 	"\x06ttl_ns\x18\x02 \x01(\x03R\x05ttlNs\x12%\n" +
@@ -1670,7 +1720,9 @@ const file_identity_proto_rawDesc = "" +
 	"\bservices\x18\b \x03(\v2\x1a.warden.v1.ServiceIdentityR\bservices\x12(\n" +
 	"\x10step_earliest_ns\x18\t \x01(\x03R\x0estepEarliestNs\x12$\n" +
 	"\x0estep_latest_ns\x18\n" +
-	" \x01(\x03R\fstepLatestNs\"\x82\x02\n" +
+	" \x01(\x03R\fstepLatestNs\x123\n" +
+	"\n" +
+	"company_ca\x18\v \x01(\v2\x14.warden.v1.CompanyCAR\tcompanyCa\"\x82\x02\n" +
 	"\x0fServiceIdentity\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -1741,6 +1793,7 @@ var file_identity_proto_goTypes = []any{
 	(*IssueIdentityRequest)(nil),  // 16: warden.v1.IssueIdentityRequest
 	(*IssueIdentityReply)(nil),    // 17: warden.v1.IssueIdentityReply
 	(OnChange)(0),                 // 18: warden.v1.OnChange
+	(*CompanyCA)(nil),             // 19: warden.v1.CompanyCA
 }
 var file_identity_proto_depIdxs = []int32{
 	18, // 0: warden.v1.TaskIdentity.on_change:type_name -> warden.v1.OnChange
@@ -1752,11 +1805,12 @@ var file_identity_proto_depIdxs = []int32{
 	1,  // 6: warden.v1.IdentityStatusReply.ca:type_name -> warden.v1.WorkloadCA
 	14, // 7: warden.v1.IdentityStatusReply.late_nodes:type_name -> warden.v1.LateNode
 	12, // 8: warden.v1.IdentityStatusReply.services:type_name -> warden.v1.ServiceIdentity
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	19, // 9: warden.v1.IdentityStatusReply.company_ca:type_name -> warden.v1.CompanyCA
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_identity_proto_init() }
@@ -1764,6 +1818,7 @@ func file_identity_proto_init() {
 	if File_identity_proto != nil {
 		return
 	}
+	file_company_ca_proto_init()
 	file_reload_proto_init()
 	file_identity_proto_msgTypes[0].OneofWrappers = []any{}
 	file_identity_proto_msgTypes[15].OneofWrappers = []any{}

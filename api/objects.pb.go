@@ -1763,6 +1763,9 @@ type Cluster struct {
 	// The URL that the tasks' tokens name as their issuer, or empty for the default.
 	// Requires apply version 13.
 	IdentityIssuer string `protobuf:"bytes,143,opt,name=identity_issuer,json=identityIssuer,proto3" json:"identity_issuer,omitempty"`
+	// Absent until a company CA is first requested.
+	// Requires apply version 15.
+	CompanyCa *CompanyCA `protobuf:"bytes,145,opt,name=company_ca,json=companyCa,proto3" json:"company_ca,omitempty"`
 	// The period of the heartbeat, or 0 for the default. A node is down after four periods without an
 	// answer.
 	// Requires apply version 13.
@@ -2227,6 +2230,13 @@ func (x *Cluster) GetIdentityIssuer() string {
 		return x.IdentityIssuer
 	}
 	return ""
+}
+
+func (x *Cluster) GetCompanyCa() *CompanyCA {
+	if x != nil {
+		return x.CompanyCa
+	}
+	return nil
 }
 
 func (x *Cluster) GetHeartbeatNs() int64 {
@@ -10726,7 +10736,7 @@ var File_objects_proto protoreflect.FileDescriptor
 
 const file_objects_proto_rawDesc = "" +
 	"\n" +
-	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\x1a\x0eidentity.proto\x1a\n" +
+	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\x1a\x10company_ca.proto\x1a\x0eidentity.proto\x1a\n" +
 	"oidc.proto\x1a\rmetrics.proto\x1a\vquota.proto\x1a\freload.proto\x1a\rrestore.proto\x1a\frounds.proto\x1a\x11log_forward.proto\x1a\x10zone_owned.proto\x1a\x14volume_records.proto\"t\n" +
 	"\x04Meta\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
@@ -10734,7 +10744,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\x93\x16\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xc9\x16\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -10804,7 +10814,9 @@ const file_objects_proto_rawDesc = "" +
 	"\x0fidentity_ttl_ns\x18\x8d\x01 \x01(\x03R\ridentityTtlNs\x127\n" +
 	"\vworkload_ca\x18\x8e\x01 \x01(\v2\x15.warden.v1.WorkloadCAR\n" +
 	"workloadCa\x12(\n" +
-	"\x0fidentity_issuer\x18\x8f\x01 \x01(\tR\x0eidentityIssuer\x12\"\n" +
+	"\x0fidentity_issuer\x18\x8f\x01 \x01(\tR\x0eidentityIssuer\x124\n" +
+	"\n" +
+	"company_ca\x18\x91\x01 \x01(\v2\x14.warden.v1.CompanyCAR\tcompanyCa\x12\"\n" +
 	"\fheartbeat_ns\x18\x96\x01 \x01(\x03R\vheartbeatNs\x12+\n" +
 	"\x11brake_released_ns\x18\x97\x01 \x01(\x03R\x0fbrakeReleasedNs\x12M\n" +
 	"\x0edefault_quotas\x18\xdc\x01 \x03(\v2%.warden.v1.Cluster.DefaultQuotasEntryR\rdefaultQuotas\x12+\n" +
@@ -11949,23 +11961,24 @@ var file_objects_proto_goTypes = []any{
 	(*SpentIDToken)(nil),      // 121: warden.v1.SpentIDToken
 	(*Restore)(nil),           // 122: warden.v1.Restore
 	(*WorkloadCA)(nil),        // 123: warden.v1.WorkloadCA
-	(*OIDCLogin)(nil),         // 124: warden.v1.OIDCLogin
-	(*LogTrouble)(nil),        // 125: warden.v1.LogTrouble
-	(*Owned)(nil),             // 126: warden.v1.Owned
-	(*ProtectedService)(nil),  // 127: warden.v1.ProtectedService
-	(OnChange)(0),             // 128: warden.v1.OnChange
-	(*LogForward)(nil),        // 129: warden.v1.LogForward
-	(*TaskIdentity)(nil),      // 130: warden.v1.TaskIdentity
-	(*Making)(nil),            // 131: warden.v1.Making
-	(*Schedule)(nil),          // 132: warden.v1.Schedule
-	(*QuotaPeak)(nil),         // 133: warden.v1.QuotaPeak
-	(*Rounds)(nil),            // 134: warden.v1.Rounds
-	(*ServiceCounts)(nil),     // 135: warden.v1.ServiceCounts
-	(*Reloading)(nil),         // 136: warden.v1.Reloading
-	(*IdentityStart)(nil),     // 137: warden.v1.IdentityStart
-	(*VolumeHold)(nil),        // 138: warden.v1.VolumeHold
-	(*VolumeSlot)(nil),        // 139: warden.v1.VolumeSlot
-	(*VolumeStop)(nil),        // 140: warden.v1.VolumeStop
+	(*CompanyCA)(nil),         // 124: warden.v1.CompanyCA
+	(*OIDCLogin)(nil),         // 125: warden.v1.OIDCLogin
+	(*LogTrouble)(nil),        // 126: warden.v1.LogTrouble
+	(*Owned)(nil),             // 127: warden.v1.Owned
+	(*ProtectedService)(nil),  // 128: warden.v1.ProtectedService
+	(OnChange)(0),             // 129: warden.v1.OnChange
+	(*LogForward)(nil),        // 130: warden.v1.LogForward
+	(*TaskIdentity)(nil),      // 131: warden.v1.TaskIdentity
+	(*Making)(nil),            // 132: warden.v1.Making
+	(*Schedule)(nil),          // 133: warden.v1.Schedule
+	(*QuotaPeak)(nil),         // 134: warden.v1.QuotaPeak
+	(*Rounds)(nil),            // 135: warden.v1.Rounds
+	(*ServiceCounts)(nil),     // 136: warden.v1.ServiceCounts
+	(*Reloading)(nil),         // 137: warden.v1.Reloading
+	(*IdentityStart)(nil),     // 138: warden.v1.IdentityStart
+	(*VolumeHold)(nil),        // 139: warden.v1.VolumeHold
+	(*VolumeSlot)(nil),        // 140: warden.v1.VolumeSlot
+	(*VolumeStop)(nil),        // 141: warden.v1.VolumeStop
 }
 var file_objects_proto_depIdxs = []int32{
 	26,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -11982,180 +11995,181 @@ var file_objects_proto_depIdxs = []int32{
 	121, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
 	122, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
 	123, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
-	102, // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
-	49,  // 15: warden.v1.Cluster.past_keys:type_name -> warden.v1.ManagerKeys
-	26,  // 16: warden.v1.Operator.meta:type_name -> warden.v1.Meta
-	31,  // 17: warden.v1.Operator.grants:type_name -> warden.v1.Grant
-	32,  // 18: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
-	121, // 19: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	124, // 20: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
-	4,   // 21: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	103, // 22: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	45,  // 23: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	39,  // 24: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	104, // 25: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	53,  // 26: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
-	38,  // 27: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
-	125, // 28: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
-	99,  // 29: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
-	37,  // 30: warden.v1.NodeDescription.dropped_protections:type_name -> warden.v1.DroppedProtection
-	43,  // 31: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	42,  // 32: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
-	41,  // 33: warden.v1.NetworkReport.findings:type_name -> warden.v1.NetworkFinding
-	40,  // 34: warden.v1.NetworkReport.families:type_name -> warden.v1.HostFamilies
-	5,   // 35: warden.v1.HostFamilies.obstacle:type_name -> warden.v1.IPv6Obstacle
-	55,  // 36: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
-	6,   // 37: warden.v1.WithheldPort.holder:type_name -> warden.v1.PortHolder
-	43,  // 38: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	26,  // 39: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,   // 40: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,   // 41: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,   // 42: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	105, // 43: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	36,  // 44: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,   // 45: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	44,  // 46: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	47,  // 47: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	7,   // 48: warden.v1.Node.strays:type_name -> warden.v1.Strays
-	26,  // 49: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 50: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	47,  // 51: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	97,  // 52: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
-	49,  // 53: warden.v1.Tombstone.manager_keys:type_name -> warden.v1.ManagerKeys
-	7,   // 54: warden.v1.Tombstone.strays:type_name -> warden.v1.Strays
-	26,  // 55: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	55,  // 56: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	54,  // 57: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	51,  // 58: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
-	106, // 59: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
-	126, // 60: warden.v1.Zone.owned:type_name -> warden.v1.Owned
-	26,  // 61: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
-	11,  // 62: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	127, // 63: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
-	8,   // 64: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	26,  // 65: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	107, // 66: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	108, // 67: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	26,  // 68: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	26,  // 69: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 70: warden.v1.Token.role:type_name -> warden.v1.Role
-	128, // 71: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	109, // 72: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	110, // 73: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	59,  // 74: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	60,  // 75: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	9,   // 76: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	69,  // 77: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	66,  // 78: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	59,  // 79: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	65,  // 80: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	64,  // 81: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	63,  // 82: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	62,  // 83: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	129, // 84: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
-	111, // 85: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	130, // 86: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	131, // 87: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
-	10,  // 88: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	112, // 89: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	113, // 90: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
-	11,  // 91: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	114, // 92: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	67,  // 93: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	68,  // 94: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	13,  // 95: warden.v1.Container.init:type_name -> warden.v1.Init
-	12,  // 96: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	14,  // 97: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	70,  // 98: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	8,   // 99: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	15,  // 100: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	17,  // 101: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	18,  // 102: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	115, // 103: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	61,  // 104: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	72,  // 105: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	71,  // 106: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	16,  // 107: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	72,  // 108: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	20,  // 109: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	75,  // 110: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	116, // 111: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	74,  // 112: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	132, // 113: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
-	19,  // 114: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	26,  // 115: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	73,  // 116: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	79,  // 117: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	82,  // 118: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	78,  // 119: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	71,  // 120: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	133, // 121: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
-	98,  // 122: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	134, // 123: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
-	135, // 124: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
-	81,  // 125: warden.v1.Service.rollback_pins:type_name -> warden.v1.RollbackPin
-	77,  // 126: warden.v1.Service.deploy:type_name -> warden.v1.DeployMark
-	21,  // 127: warden.v1.DeployMark.effect:type_name -> warden.v1.DeployEffect
-	22,  // 128: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	80,  // 129: warden.v1.UpdateStatus.retries:type_name -> warden.v1.Retries
-	73,  // 130: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	23,  // 131: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	24,  // 132: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	55,  // 133: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	55,  // 134: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	136, // 135: warden.v1.TaskStatus.reloading:type_name -> warden.v1.Reloading
-	87,  // 136: warden.v1.TaskStatus.pull:type_name -> warden.v1.PullResult
-	84,  // 137: warden.v1.TaskStatus.ipv6:type_name -> warden.v1.TaskIPv6
-	55,  // 138: warden.v1.TaskIPv6.silent:type_name -> warden.v1.HostPort
-	26,  // 139: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	23,  // 140: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	83,  // 141: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	61,  // 142: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	59,  // 143: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	89,  // 144: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	88,  // 145: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	137, // 146: warden.v1.Task.identity_start:type_name -> warden.v1.IdentityStart
-	86,  // 147: warden.v1.Task.next_image:type_name -> warden.v1.NextImage
-	59,  // 148: warden.v1.NextImage.login:type_name -> warden.v1.SecretReference
-	23,  // 149: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	26,  // 150: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	117, // 151: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	92,  // 152: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	91,  // 153: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	26,  // 154: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	47,  // 155: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
-	26,  // 156: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	96,  // 157: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
-	95,  // 158: warden.v1.Exposure.fingerprint:type_name -> warden.v1.Fingerprint
-	47,  // 159: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
-	25,  // 160: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	26,  // 161: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	118, // 162: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	138, // 163: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
-	139, // 164: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
-	140, // 165: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
-	27,  // 166: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	46,  // 167: warden.v1.Object.node:type_name -> warden.v1.Node
-	48,  // 168: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	50,  // 169: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	58,  // 170: warden.v1.Object.token:type_name -> warden.v1.Token
-	76,  // 171: warden.v1.Object.service:type_name -> warden.v1.Service
-	85,  // 172: warden.v1.Object.task:type_name -> warden.v1.Task
-	90,  // 173: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	93,  // 174: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	94,  // 175: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	56,  // 176: warden.v1.Object.network:type_name -> warden.v1.Network
-	57,  // 177: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	90,  // 178: warden.v1.Object.config:type_name -> warden.v1.Secret
-	93,  // 179: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	100, // 180: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	30,  // 181: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	52,  // 182: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	183, // [183:183] is the sub-list for method output_type
-	183, // [183:183] is the sub-list for method input_type
-	183, // [183:183] is the sub-list for extension type_name
-	183, // [183:183] is the sub-list for extension extendee
-	0,   // [0:183] is the sub-list for field type_name
+	124, // 14: warden.v1.Cluster.company_ca:type_name -> warden.v1.CompanyCA
+	102, // 15: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
+	49,  // 16: warden.v1.Cluster.past_keys:type_name -> warden.v1.ManagerKeys
+	26,  // 17: warden.v1.Operator.meta:type_name -> warden.v1.Meta
+	31,  // 18: warden.v1.Operator.grants:type_name -> warden.v1.Grant
+	32,  // 19: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
+	121, // 20: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	125, // 21: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
+	4,   // 22: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
+	103, // 23: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	45,  // 24: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	39,  // 25: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	104, // 26: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	53,  // 27: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
+	38,  // 28: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
+	126, // 29: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
+	99,  // 30: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
+	37,  // 31: warden.v1.NodeDescription.dropped_protections:type_name -> warden.v1.DroppedProtection
+	43,  // 32: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	42,  // 33: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
+	41,  // 34: warden.v1.NetworkReport.findings:type_name -> warden.v1.NetworkFinding
+	40,  // 35: warden.v1.NetworkReport.families:type_name -> warden.v1.HostFamilies
+	5,   // 36: warden.v1.HostFamilies.obstacle:type_name -> warden.v1.IPv6Obstacle
+	55,  // 37: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
+	6,   // 38: warden.v1.WithheldPort.holder:type_name -> warden.v1.PortHolder
+	43,  // 39: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	26,  // 40: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 41: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 42: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 43: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	105, // 44: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	36,  // 45: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 46: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	44,  // 47: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	47,  // 48: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	7,   // 49: warden.v1.Node.strays:type_name -> warden.v1.Strays
+	26,  // 50: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 51: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	47,  // 52: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	97,  // 53: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
+	49,  // 54: warden.v1.Tombstone.manager_keys:type_name -> warden.v1.ManagerKeys
+	7,   // 55: warden.v1.Tombstone.strays:type_name -> warden.v1.Strays
+	26,  // 56: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	55,  // 57: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	54,  // 58: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	51,  // 59: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
+	106, // 60: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
+	127, // 61: warden.v1.Zone.owned:type_name -> warden.v1.Owned
+	26,  // 62: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
+	11,  // 63: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	128, // 64: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
+	8,   // 65: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	26,  // 66: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	107, // 67: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	108, // 68: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	26,  // 69: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	26,  // 70: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 71: warden.v1.Token.role:type_name -> warden.v1.Role
+	129, // 72: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	109, // 73: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	110, // 74: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	59,  // 75: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	60,  // 76: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	9,   // 77: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	69,  // 78: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	66,  // 79: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	59,  // 80: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	65,  // 81: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	64,  // 82: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	63,  // 83: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	62,  // 84: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	130, // 85: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
+	111, // 86: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	131, // 87: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	132, // 88: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
+	10,  // 89: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	112, // 90: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	113, // 91: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
+	11,  // 92: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	114, // 93: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	67,  // 94: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	68,  // 95: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	13,  // 96: warden.v1.Container.init:type_name -> warden.v1.Init
+	12,  // 97: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	14,  // 98: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	70,  // 99: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	8,   // 100: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	15,  // 101: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	17,  // 102: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	18,  // 103: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	115, // 104: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	61,  // 105: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	72,  // 106: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	71,  // 107: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	16,  // 108: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	72,  // 109: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	20,  // 110: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	75,  // 111: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	116, // 112: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	74,  // 113: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	133, // 114: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
+	19,  // 115: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	26,  // 116: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	73,  // 117: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	79,  // 118: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	82,  // 119: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	78,  // 120: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	71,  // 121: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	134, // 122: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
+	98,  // 123: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	135, // 124: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
+	136, // 125: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
+	81,  // 126: warden.v1.Service.rollback_pins:type_name -> warden.v1.RollbackPin
+	77,  // 127: warden.v1.Service.deploy:type_name -> warden.v1.DeployMark
+	21,  // 128: warden.v1.DeployMark.effect:type_name -> warden.v1.DeployEffect
+	22,  // 129: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	80,  // 130: warden.v1.UpdateStatus.retries:type_name -> warden.v1.Retries
+	73,  // 131: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	23,  // 132: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	24,  // 133: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	55,  // 134: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	55,  // 135: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	137, // 136: warden.v1.TaskStatus.reloading:type_name -> warden.v1.Reloading
+	87,  // 137: warden.v1.TaskStatus.pull:type_name -> warden.v1.PullResult
+	84,  // 138: warden.v1.TaskStatus.ipv6:type_name -> warden.v1.TaskIPv6
+	55,  // 139: warden.v1.TaskIPv6.silent:type_name -> warden.v1.HostPort
+	26,  // 140: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	23,  // 141: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	83,  // 142: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	61,  // 143: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	59,  // 144: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	89,  // 145: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	88,  // 146: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	138, // 147: warden.v1.Task.identity_start:type_name -> warden.v1.IdentityStart
+	86,  // 148: warden.v1.Task.next_image:type_name -> warden.v1.NextImage
+	59,  // 149: warden.v1.NextImage.login:type_name -> warden.v1.SecretReference
+	23,  // 150: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	26,  // 151: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	117, // 152: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	92,  // 153: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	91,  // 154: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	26,  // 155: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	47,  // 156: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
+	26,  // 157: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	96,  // 158: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
+	95,  // 159: warden.v1.Exposure.fingerprint:type_name -> warden.v1.Fingerprint
+	47,  // 160: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
+	25,  // 161: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	26,  // 162: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	118, // 163: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	139, // 164: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
+	140, // 165: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
+	141, // 166: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
+	27,  // 167: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	46,  // 168: warden.v1.Object.node:type_name -> warden.v1.Node
+	48,  // 169: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	50,  // 170: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	58,  // 171: warden.v1.Object.token:type_name -> warden.v1.Token
+	76,  // 172: warden.v1.Object.service:type_name -> warden.v1.Service
+	85,  // 173: warden.v1.Object.task:type_name -> warden.v1.Task
+	90,  // 174: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	93,  // 175: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	94,  // 176: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	56,  // 177: warden.v1.Object.network:type_name -> warden.v1.Network
+	57,  // 178: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	90,  // 179: warden.v1.Object.config:type_name -> warden.v1.Secret
+	93,  // 180: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	100, // 181: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	30,  // 182: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	52,  // 183: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	184, // [184:184] is the sub-list for method output_type
+	184, // [184:184] is the sub-list for method input_type
+	184, // [184:184] is the sub-list for extension type_name
+	184, // [184:184] is the sub-list for extension extendee
+	0,   // [0:184] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -12164,6 +12178,7 @@ func file_objects_proto_init() {
 		return
 	}
 	file_backup_proto_init()
+	file_company_ca_proto_init()
 	file_identity_proto_init()
 	file_oidc_proto_init()
 	file_metrics_proto_init()

@@ -49,13 +49,19 @@ func HasOtherConstraints(c *x509.Certificate) bool {
 // OpenSSL does. Nodes do not verify strictly, because earlier versions ignored such constraints,
 // and a running cluster may violate them.
 func verifyUnder(leaf *x509.Certificate, intermediates []*x509.Certificate, anchor *x509.Certificate, at time.Time, strict bool) error {
+	// Every role has this usage. The function profile checks the other usages.
+	return verifyFor(x509.ExtKeyUsageClientAuth, leaf, intermediates, anchor, at, strict)
+}
+
+// verifyFor is like verifyUnder, but the path must allow the given usage.
+func verifyFor(usage x509.ExtKeyUsage, leaf *x509.Certificate, intermediates []*x509.Certificate, anchor *x509.Certificate,
+	at time.Time, strict bool) error {
 	strict = strict || HasOtherConstraints(anchor) || slices.ContainsFunc(intermediates, HasOtherConstraints)
 	paths, err := leaf.Verify(x509.VerifyOptions{
 		Roots:         poolOf(anchor),
 		Intermediates: poolOf(intermediates...),
-		// Every role has this usage. The function profile checks the other usages.
-		KeyUsages:   []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
-		CurrentTime: at,
+		KeyUsages:     []x509.ExtKeyUsage{usage},
+		CurrentTime:   at,
 	})
 	if err != nil || !strict {
 		return err

@@ -107,6 +107,11 @@ func IssuingCSR(clusterID string, generation uint64, key crypto.Signer, now time
 		return nil, warden.Wrap(op, err)
 	}
 	constrain(t, clusterID)
+	return requestLike(op, t, key)
+}
+
+// requestLike returns the DER of a CSR that asks for the subject and the extensions of a template.
+func requestLike(op string, t *x509.Certificate, key crypto.Signer) ([]byte, error) {
 	// crypto/x509 encodes these extensions only for certificates, so copy them from a throwaway
 	// certificate.
 	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)

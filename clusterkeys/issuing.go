@@ -59,7 +59,7 @@ func nextIssuing(ctx context.Context, c *api.Cluster, now time.Time) error {
 	if err != nil {
 		return notAtHand(err)
 	}
-	sealed, err := sealKey(ks, c.Id, key, sealedkeys.PurposeIssuing)
+	sealed, err := sealedkeys.SealKey(ks, c.Id, key, sealedkeys.PurposeIssuing)
 	if err != nil {
 		return err
 	}
@@ -111,6 +111,6 @@ func (k *Keys) RequestIssuing(c *api.Cluster) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	c.SealedNextKey, err = sealKey(ks, c.Id, key, sealedkeys.PurposeNext)
+	c.SealedNextKey, err = sealedkeys.SealKey(ks, c.Id, key, sealedkeys.PurposeNext)
 	return true, err
 }

@@ -123,13 +123,13 @@ func (a *CA) put(c *api.Cluster, ks *secrets.Keyset) (err error) {
 	c.SealedRootKey, c.SealedRootKms, c.RootKms = nil, nil, ""
 	switch a.place {
 	case api.RootPlace_ROOT_PLACE_STATE:
-		c.SealedRootKey, err = sealKey(ks, c.Id, a.rootKey, sealedkeys.PurposeRoot)
+		c.SealedRootKey, err = sealedkeys.SealKey(ks, c.Id, a.rootKey, sealedkeys.PurposeRoot)
 	case api.RootPlace_ROOT_PLACE_HSM:
 		c.RootKms = hsm.Redact(a.uri)
 		c.SealedRootKms, err = ks.Seal([]byte(a.uri), c.Id, sealedkeys.PurposeKMS)
 	}
 	if err == nil {
-		c.SealedIssuingKey, err = sealKey(ks, c.Id, a.issuingKey, sealedkeys.PurposeIssuing)
+		c.SealedIssuingKey, err = sealedkeys.SealKey(ks, c.Id, a.issuingKey, sealedkeys.PurposeIssuing)
 	}
 	return err
 }

@@ -3,7 +3,6 @@ package clusterkeys
 import (
 	"context"
 	"crypto/sha256"
-	"crypto/x509"
 	"time"
 
 	"warden"
@@ -74,15 +73,6 @@ func NewRecord(clusterID string, mk Maker) (*api.Cluster, *ca.Authority, error) 
 	}
 	au, err := ca.New(clusterID, c.RootCert, c.IssuingCert, mk.CA.issuingKey)
 	return c, au, warden.Wrap(op, err)
-}
-
-func sealKey(ks *secrets.Keyset, clusterID string, key any, purpose string) ([]byte, error) {
-	der, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		return nil, err
-	}
-	defer clear(der)
-	return ks.Seal(der, clusterID, purpose)
 }
 
 func sum(der []byte) []byte {

@@ -22,6 +22,9 @@ import (
 // KeyPurpose is the purpose to which the sealed keys of workload CAs are bound.
 const KeyPurpose = "workload-ca-key"
 
+// CompanyKeyPurpose is the purpose to which the sealed keys of company CAs are bound.
+const CompanyKeyPurpose = "company-ca-key"
+
 // Signer is a workload CA with its opened key. Safe for concurrent use.
 type Signer struct {
 	Cert *x509.Certificate

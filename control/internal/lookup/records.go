@@ -43,6 +43,12 @@ func Redact(o *api.Object) *api.Object {
 		if w := c.WorkloadCa; w != nil {
 			w.SealedKey, w.SealedNextKey, w.SealedTokenKey, w.SealedNextTokenKey = nil, nil, nil, nil
 		}
+		if r := c.CompanyCa.GetRequest(); r != nil {
+			r.SealedKey = nil
+		}
+		for _, issuer := range c.CompanyCa.GetIssuers() {
+			issuer.SealedKey = nil
+		}
 	case *api.Object_Token:
 		o = proto.Clone(o).(*api.Object)
 		o.GetToken().Key = nil

@@ -5,6 +5,7 @@ package sealedkeys
 
 import (
 	"crypto"
+	"crypto/x509"
 	"fmt"
 
 	"warden"
@@ -40,6 +41,12 @@ func Fields(c *api.Cluster) []Field {
 		keys = append(keys, Field{&w.SealedKey, identity.KeyPurpose}, Field{&w.SealedNextKey, identity.KeyPurpose},
 			Field{&w.SealedTokenKey, identity.TokenKeyPurpose}, Field{&w.SealedNextTokenKey, identity.TokenKeyPurpose})
 	}
+	if r := c.CompanyCa.GetRequest(); r != nil {
+		keys = append(keys, Field{&r.SealedKey, identity.CompanyKeyPurpose})
+	}
+	for _, issuer := range c.CompanyCa.GetIssuers() {
+		keys = append(keys, Field{&issuer.SealedKey, identity.CompanyKeyPurpose})
+	}
 	return keys
 }
 
@@ -62,6 +69,16 @@ func Open(c *api.Cluster) (*secrets.Keyset, *ca.Authority, error) {
 		return nil, nil, warden.Wrap(op, err)
 	}
 	return ks, au, nil
+}
+
+// SealKey seals a private key.
+func SealKey(ks *secrets.Keyset, clusterID string, key crypto.Signer, purpose string) ([]byte, error) {
+	der, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return nil, err
+	}
+	defer clear(der)
+	return ks.Seal(der, clusterID, purpose)
 }
 
 // OpenKey opens a sealed private key.

@@ -98,6 +98,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Obeyed}
 	case "warden.v1.IdentifyRequest.tokens":
 		return Rule{words: Obeyed}
+	case "warden.v1.IdentifyRequest.company_tasks":
+		return Rule{words: Obeyed}
+	case "warden.v1.IdentifyRequest.company_chain":
+		return Rule{words: Obeyed}
 	case "warden.v1.TaskTokens.task_id":
 		return Rule{words: Obeyed}
 	case "warden.v1.TaskTokens.tokens":
@@ -109,6 +113,10 @@ func ruleOf(field string) Rule {
 	case "warden.v1.TaskSVID.cert":
 		return Rule{words: Obeyed}
 	case "warden.v1.TaskSVID.refusal":
+		return Rule{words: Obeyed}
+	case "warden.v1.TaskSVID.company_cert":
+		return Rule{words: Obeyed}
+	case "warden.v1.TaskSVID.company_failure":
 		return Rule{words: Obeyed}
 	case "warden.v1.JoinGrant.cluster_id":
 		return Rule{words: Obeyed}
@@ -478,6 +486,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Global | Audited, Since: 11}
 	case "warden.v1.Cluster.identity_issuer":
 		return Rule{words: Global | Audited, Since: 13}
+	case "warden.v1.Cluster.company_ca":
+		return Rule{words: Global | Audited, Since: 15}
 	case "warden.v1.Cluster.heartbeat_ns":
 		return Rule{words: Global | Audited, Since: 13}
 	case "warden.v1.Cluster.brake_released_ns":

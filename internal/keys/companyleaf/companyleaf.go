@@ -1,0 +1,33 @@
+// Package companyleaf decides which tasks get a certificate from the company CA, and with which
+// names. The signer, the orchestrator and `status` share this decision. The package is pure.
+package companyleaf
+
+import (
+	"warden/api"
+	"warden/internal/network/servicehost"
+	"warden/internal/subdomain"
+)
+
+// Names returns the DNS names of the company certificate for a task of the zone. They are those
+// further names of the spec that both the zone and the limits allow. A task without such a name
+// gets no company certificate. Any argument may be nil.
+//
+// A guarded zone gets no names, because its nodes must not depend on what managers can sign.
+func Names(limits *api.CompanyLimits, zone *api.Zone, spec *api.TaskSpec) (names []string) {
+	asked := spec.GetIdentity().GetDnsNames()
+	if limits == nil || len(asked) == 0 || zone.GetGuard() != nil {
+		return nil
+	}
+	policy := zone.GetTaskPolicy().Values()
+	for _, name := range asked {
+		if Allows(limits, name) && policy.AllowsIdentityDNS(name) && !servicehost.Reserved(name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// Allows reports whether a CA with the limits may certify the DNS name.
+func Allows(limits *api.CompanyLimits, name string) bool {
+	return subdomain.Within(name, limits.GetDomains()...) && !subdomain.Within(name, limits.GetExcludedDomains()...)
+}
