@@ -130,7 +130,7 @@ func permitsOnlyReserved(permitted []string) bool {
 // signers do not return it.
 func checkTop(op string, chain, others []*x509.Certificate) error {
 	top := chain[len(chain)-1]
-	if len(chain) == 1 && bytes.Equal(top.RawSubject, top.RawIssuer) {
+	if cert := chain[0]; bytes.Equal(cert.RawSubject, cert.RawIssuer) {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it has the same subject as the CA that has signed it"),
 			"keep the subject of the CSR, or choose one that no other CA has")
 	}

@@ -22,11 +22,15 @@ import (
 	"warden/api"
 )
 
+// aroundDigits removes what programs print with a serial. The certificate dialog of Windows begins
+// it with an invisible left-to-right mark.
+var aroundDigits = strings.NewReplacer("serial=", "", "0x", "", ":", "", " ", "", "\u200e", "")
+
 // Revoked forgets the CA with the serial, which the company has revoked. The serial is in
 // hexadecimal, in either case, and may have colons or spaces. Errors: CodeInvalid; CodeNotFound;
 // CodeInUse if the CA signs.
 func Revoked(c *api.Cluster, serial string, now time.Time) error {
-	digits := strings.NewReplacer("serial=", "", "0x", "", ":", "", " ", "").Replace(strings.ToLower(strings.TrimSpace(serial)))
+	digits := aroundDigits.Replace(strings.ToLower(strings.TrimSpace(serial)))
 	const howToFind = "`wardenctl identity company` shows the serials"
 	number, ok := new(big.Int).SetString(digits, 16)
 	if !ok || number.Sign() < 0 {
