@@ -8,6 +8,7 @@ import (
 	"warden/api"
 	"warden/control/internal/lookup"
 	"warden/control/internal/report"
+	"warden/internal/keys/nameclash"
 	"warden/store"
 	"warden/taskspec"
 )
@@ -96,6 +97,12 @@ func identityDNSWarnings(v *store.View, now, next *api.Zone, removed []string) (
 	}
 	names := servicesWhere(v, func(sv *api.Service) bool { return slices.ContainsFunc(specsInUse(v, sv), loses) })
 	return append(warnings, report.Line("the certificates of these services lose a DNS name at their next renewal: ", names, "")...)
+}
+
+// sharedNames warns of the DNS names that a zone gains, and that others can get certified too. now
+// is nil for a new zone.
+func sharedNames(v *store.View, now, next *api.Zone) []string {
+	return nameclash.OfChange(v.Zones(), now, next, v.Cluster().GetCompanyCa().Newest().GetLimits())
 }
 
 // audienceWarnings says what the removal of audiences from a zone does to running tasks, and which

@@ -38,7 +38,7 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 		z.Id, z.Name = id, r.Name
 		c, err := core.Create(v, op, r.Name, z)
 		protection, errProtection := protectionChange(v, op, nil, &api.Zone{}, z)
-		c.Warnings = slices.Concat(ownedWarnings(v, z.Name, z.Owned), protection, deployWarnings(nil, z))
+		c.Warnings = slices.Concat(ownedWarnings(v, z.Name, z.Owned), protection, deployWarnings(nil, z), sharedNames(v, nil, z))
 		switch {
 		case err != nil || c.Already != nil:
 			return c, err
@@ -140,7 +140,8 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 		}
 		c.Warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets, ownedWarnings(v, z.Name, asked.OwnedAdd),
 			protection, identityDNSWarnings(v, now, z, asked.IdentityDnsRemove), audienceWarnings(v, now, z, asked.AudiencesRemove),
-			QuotaWarnings(v, v.Cluster(), z), egressWarnings(s, v, now, z, asked), ipv6Warnings(v, now, z), deployWarnings(now, z))
+			QuotaWarnings(v, v.Cluster(), z), egressWarnings(s, v, now, z, asked), ipv6Warnings(v, now, z), deployWarnings(now, z),
+			sharedNames(v, now, z))
 		if z.OfflineLimitNs != now.OfflineLimitNs && z.OfflineLimitNs != 0 {
 			c.Warnings = append(c.Warnings,
 				report.Line("these nodes ignore the offline limit until they are upgraded: ", olderNodes(v, z, warden.OfflineVersion), "")...)

@@ -1,0 +1,9 @@
+package nameclash_test
+
+import (
+	"testing"
+
+	"warden/test/leaktest"
+)
+
+func TestMain(m *testing.M) { leaktest.Main(m) }
