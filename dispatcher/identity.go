@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"context"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
@@ -30,6 +33,9 @@ const (
 // svids holds what all sessions share for signing the SVIDs of tasks.
 type svids struct {
 	signer atomic.Pointer[identity.Signer] // the CA that was opened last
+	// company is the company CA that was opened last, and failedCompany the one that failed last.
+	company       atomic.Pointer[identity.CompanySigner]
+	failedCompany atomic.Pointer[api.CompanyIssuer]
 	// turns is a semaphore. After a rotation all tasks need an SVID at once, and raft must keep a
 	// processor for its heartbeats.
 	turns chan struct{}
@@ -66,9 +72,10 @@ type identifier struct {
 	news   chan struct{} // capacity 1; the node's tasks, its zone or the cluster have changed
 
 	// Only run uses the fields below.
-	keys   []*api.TaskKey // from the last reply
-	due    []string       // from the last reply: the tasks that need tokens
-	warned bool           // a refusal was logged
+	keys    []*api.TaskKey // from the last reply
+	due     []string       // from the last reply: the tasks that need tokens
+	warned  bool           // a refusal was logged
+	overlap time.Duration  // the result of untilOverlapEnds for the last request
 }
 
 // identify wakes the session's identifier. The identifier starts when the node has received its
@@ -150,9 +157,9 @@ func (i *identifier) serve(ctx context.Context) (wait time.Duration, err error) 
 		case !reply.Settled || len(reply.Keys)+len(reply.TokensDue) > 0:
 			return 0, nil
 		case reply.DueNs == 0:
-			return identifyPeriod, nil
+			return i.overlap, nil
 		default:
-			return time.Duration(reply.DueNs - req.TimeNs), nil
+			return min(time.Duration(reply.DueNs-req.TimeNs), i.overlap), nil
 		}
 	}
 }
@@ -193,17 +200,19 @@ func (i *identifier) request(ctx context.Context) (*api.IdentifyRequest, error) 
 	if err != nil {
 		return nil, err
 	}
-	zone := v.Zone(i.s.peer.Zone)
+	zone, company := v.Zone(i.s.peer.Zone), i.companyPart(v, now)
+	i.overlap = untilOverlapEnds(v.Cluster().GetCompanyCa(), now.UnixNano())
 	return &api.IdentifyRequest{Sequence: w.Sequence, Bundle: w.Bundle(), SignerKeyId: signer.Cert.SubjectKeyId,
-		TtlNs: int64(identity.TTL(v.Cluster(), zone)), TimeNs: now.UnixNano(), Svids: i.sign(signer, v, now),
+		TtlNs: int64(identity.TTL(v.Cluster(), zone)), TimeNs: now.UnixNano(), Svids: i.sign(signer, company, v, now),
 		TokenKeys: w.TokenKeys(), TokenKeyId: jwtsvid.KeyID(w.TokenKey), Issuer: identity.Issuer(v.Cluster()),
-		Audiences: identity.Audiences(zone), Tokens: i.signTokens(signer, v, now)}, nil
+		Audiences: identity.Audiences(zone), Tokens: i.signTokens(signer, v, now),
+		CompanyTasks: company.tasks, CompanyChain: company.chain()}, nil
 }
 
 // sign answers each of i.keys with an SVID or a refusal. It stops when the request is full, and the
 // node sends the remaining keys again.
-func (i *identifier) sign(signer *identity.Signer, v *store.View, now time.Time) (answers []*api.TaskSVID) {
-	room := warden.MessageMax / 2
+func (i *identifier) sign(signer *identity.Signer, company companyPart, v *store.View, now time.Time) (answers []*api.TaskSVID) {
+	room := warden.MessageMax/2 - proto.Size(&api.IdentifyRequest{CompanyTasks: company.tasks, CompanyChain: company.chain()})
 	for _, key := range i.keys {
 		cert, err := signer.Sign(v, i.s.peer.NodeID, key, now)
 		answer := &api.TaskSVID{TaskId: key.GetTaskId(), Cert: cert}
@@ -212,9 +221,11 @@ func (i *identifier) sign(signer *identity.Signer, v *store.View, now time.Time)
 			if warden.CodeOf(err) != warden.CodeConflict {
 				i.refuse(err)
 			}
+		} else if slices.Contains(company.tasks, answer.TaskId) {
+			answer.CompanyCert, answer.CompanyFailure = i.signCompany(company, v, key, now)
 		}
 		answers = append(answers, answer)
-		if room -= len(cert); room < 0 {
+		if room -= len(cert) + len(answer.CompanyCert); room < 0 {
 			break
 		}
 	}

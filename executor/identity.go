@@ -12,6 +12,9 @@ import (
 type IdentityFiles struct {
 	SVID, Bundle []byte          // in PEM
 	Key          sensitive.Bytes // PKCS #8 in PEM
+	// Company has the company certificate for Key, and then its chain, in PEM. If Company is empty,
+	// the folder has neither company.pem nor the files that are derived from it.
+	Company []byte
 	// Tokens has the JWT-SVID for each audience of the task, or "" if the task's zone has stopped
 	// allowing the audience. Tokens are secret. Nobody modifies the map.
 	Tokens map[string]string
@@ -61,8 +64,8 @@ type Identified interface {
 	// one. Errors: CodeNotFound if the task has no identity or has ended.
 	ResumeIdentity(ctx context.Context) (files IdentityFiles, listener *os.File, err error)
 	// RenewIdentity replaces all files at once, with the same owner and mode. The program then gets
-	// the signal, unless the signal is "" or the SVID, its key and the bundle are unchanged. The
-	// call returns when the signal is sent.
+	// the signal, unless the signal is "" or the certificates, the key and the bundle are
+	// unchanged. The call returns when the signal is sent.
 	//
 	// If the task has these files already, the call only sends a signal that an earlier call still
 	// owes, even a call of an earlier daemon. The call does nothing if the task has ended.

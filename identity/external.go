@@ -44,7 +44,7 @@ func IssueExternal(c *api.Cluster, r *api.IssueIdentityRequest, index uint64, no
 	if len(w.NextCert) > 0 {
 		issuer, sealed = w.NextCert, w.SealedNextKey
 	}
-	s, err := open(c, issuer, sealed)
+	s, err := open(openingWorkloadCA, c, issuer, sealed, KeyPurpose)
 	if err != nil {
 		return nil, err
 	}

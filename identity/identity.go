@@ -1,5 +1,6 @@
 // Package identity is the managers' side of the identities of tasks. It decides which names an SVID
-// gets, signs SVIDs and tokens, and takes the workload CA through the steps of a rotation.
+// gets, signs SVIDs, tokens and company certificates, and takes the workload CA through the steps
+// of a rotation.
 //
 // The package reads no clock and does no I/O. A function that changes the cluster's record leaves
 // the commit to its caller. Package dispatcher talks to nodes, and identity/keeper is the nodes'

@@ -37,7 +37,7 @@ type Signer struct {
 // Open returns the CA that signs for the cluster's tasks. The cluster must have a workload CA.
 func Open(c *api.Cluster) (*Signer, error) {
 	w := c.GetWorkloadCa()
-	s, err := open(c, w.GetCert(), w.GetSealedKey())
+	s, err := open(openingWorkloadCA, c, w.GetCert(), w.GetSealedKey(), KeyPurpose)
 	if err != nil || len(w.TokenKey) == 0 {
 		return s, err
 	}
@@ -49,8 +49,9 @@ func Open(c *api.Cluster) (*Signer, error) {
 	return s, nil
 }
 
-func open(c *api.Cluster, certDER, sealed []byte) (*Signer, error) {
-	const op = "opening the workload CA"
+const openingWorkloadCA = "opening the workload CA"
+
+func open(op string, c *api.Cluster, certDER, sealed []byte, purpose string) (*Signer, error) {
 	cert, err := x509.ParseCertificate(certDER)
 	if err != nil {
 		return nil, warden.Recode(warden.CodeCorrupt, op, err)
@@ -59,7 +60,7 @@ func open(c *api.Cluster, certDER, sealed []byte) (*Signer, error) {
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	der, err := ks.Open(sealed, c.Id, KeyPurpose)
+	der, err := ks.Open(sealed, c.Id, purpose)
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
@@ -115,9 +116,9 @@ func (s *Signer) Sign(v Records, nodeID string, k *api.TaskKey, now time.Time) (
 		return nil, err
 	}
 	name := task.GetServiceName()
-	pub, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), k.GetPublicKey())
+	pub, err := publicKey(op, k)
 	if err != nil {
-		return nil, warden.Errorf(warden.CodeInvalid, op, "the key is not a P-256 key")
+		return nil, err
 	}
 	names := ca.SVIDNames{
 		Path:    pathOf(task, zone),
@@ -131,6 +132,14 @@ func (s *Signer) Sign(v Records, nodeID string, k *api.TaskKey, now time.Time) (
 		}
 	}
 	return ca.IssueSVID(s.Cert, s.key, pub, names, now, TTL(v.Cluster(), zone))
+}
+
+func publicKey(op string, k *api.TaskKey) (*ecdsa.PublicKey, error) {
+	pub, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), k.GetPublicKey())
+	if err != nil {
+		return nil, warden.Errorf(warden.CodeInvalid, op, "the key is not a P-256 key")
+	}
+	return pub, nil
 }
 
 // entitled returns the records of a task and of its zone, if the node may have credentials for that

@@ -18,8 +18,8 @@ import (
 // The caller must close Mount, and must not change one tmpfs from two goroutines at a time.
 //
 // Each file is a link into current, which is a link to one of two directories. An update fills the
-// other directory and then replaces current. No name ever disappears, so even a slow reader finds
-// every file.
+// other directory and then replaces current. No name disappears except through Omit, so even a slow
+// reader finds every file.
 type Folder struct{ Mount *os.File }
 
 // The names in a Folder. A new entry starts as draft in one of the two directories, where a watcher
@@ -31,8 +31,9 @@ const (
 	notes        = ".notes"
 )
 
-// The limits of a Folder. Two versions need a few pages. The rest is for older files that the task
-// still has open. With the longest labels, there is room for 128 entries; see inodesPerEntry.
+// The limits of a Folder. Two versions of an identity need a few pages, and less than 1 MiB with
+// the longest certificates. The rest is for older files that the task still has open. With the
+// longest labels, there is room for 128 entries; see inodesPerEntry.
 const (
 	folderBytes  = 4 << 20
 	folderInodes = 1 << 10
@@ -160,13 +161,37 @@ func (d Folder) Update(files []File) error { return d.UpdateAfter(files, nil) }
 // the new files, unless written is nil.
 func (d Folder) UpdateAfter(files []File, written func(dir string)) error {
 	const op = "replacing the files of a tmpfs"
-	switch side, err := os.Readlink(d.path(current)); {
-	case err != nil:
+	side, err := d.spare()
+	if err != nil {
 		return fail(op, err)
-	case side == sideA:
-		return fail(op, d.publish(sideB, files, written))
 	}
-	return fail(op, d.publish(sideA, files, written))
+	return fail(op, d.publish(side, files, written))
+}
+
+// spare returns the directory that the next update fills.
+func (d Folder) spare() (string, error) {
+	side, err := os.Readlink(d.path(current))
+	if side == sideA {
+		return sideB, err
+	}
+	return sideA, err
+}
+
+// Omit must precede each Update that lacks files of an earlier version. It removes their links, and
+// the old copies that the Update would otherwise bring back. The files need not exist.
+func (d Folder) Omit(names []string) error {
+	side, err := d.spare()
+	if err != nil {
+		return fail("removing files from a tmpfs", err)
+	}
+	for _, name := range names {
+		for _, at := range []string{name, path.Join(side, name)} {
+			if err := unix.Unlinkat(d.fd(), at, 0); err != nil && !errors.Is(err, unix.ENOENT) {
+				return fail("removing "+name, err)
+			}
+		}
+	}
+	return nil
 }
 
 // Link creates the links that the files lack. Such a link leads nowhere until an Update brings its

@@ -23,13 +23,17 @@ import (
 
 // The files in warden.IdentityDir.
 const (
-	svidFile   = "svid.pem"
-	keyFile    = "key.pem"
-	bundleFile = "bundle.pem"
+	svidFile    = "svid.pem"
+	keyFile     = "key.pem"
+	bundleFile  = "bundle.pem"
+	companyFile = "company.pem"
 	// owedFile names the signal that the program has yet to get. The file is part of a version, so
 	// the same rename publishes both, and a full disk cannot stop a renewal.
 	owedFile = ".signal"
 )
+
+// companyFiles lists the files that a task has only while it has a company certificate.
+var companyFiles = []string{companyFile, "company-combined.pem", "company.p12"}
 
 // identityFile is the file in a task's directory that holds the inode of the task's
 // warden.IdentityDir. The file is not synced, because no task survives a power loss. Whoever works
@@ -102,6 +106,9 @@ func withFiles(id executor.IdentityFiles, key tmpfsmount.File, write func([]tmpf
 		return tmpfsmount.File{Name: name, UID: key.UID, GID: key.GID, Mode: 0o444, Data: sensitive.New(slices.Clone(data))}
 	}
 	files := []tmpfsmount.File{key, public(svidFile, id.SVID), public(bundleFile, id.Bundle)}
+	if len(id.Company) > 0 {
+		files = append(files, public(companyFile, id.Company))
+	}
 	files = append(files, tokenFiles(id, key)...)
 	if id.Derive == nil {
 		return write(files)
@@ -188,11 +195,12 @@ func update(folder tmpfsmount.Folder, files executor.IdentityFiles, signal strin
 	if err != nil {
 		return "", err
 	}
-	earlier, err := readPublic(folder, owedFile)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	earlier, err := readOptional(folder, owedFile)
+	if err != nil {
 		return "", err
 	}
-	same := !files.Again && bytes.Equal(has.SVID, files.SVID) && bytes.Equal(has.Bundle, files.Bundle)
+	sameCerts := bytes.Equal(has.SVID, files.SVID) && bytes.Equal(has.Company, files.Company)
+	same := !files.Again && sameCerts && bytes.Equal(has.Bundle, files.Bundle)
 	err = has.Key.Use(func(old []byte) error {
 		return files.Key.Use(func(b []byte) error { same = same && bytes.Equal(old, b); return nil })
 	})
@@ -203,7 +211,12 @@ func update(folder tmpfsmount.Folder, files executor.IdentityFiles, signal strin
 		owed = cmp.Or(signal, owed)
 	}
 	return owed, withFiles(files, key, func(all []tmpfsmount.File) error {
-		// A task that an older daemon has started lacks the links to some files.
+		if len(files.Company) == 0 {
+			if err := folder.Omit(companyFiles); err != nil {
+				return err
+			}
+		}
+		// A task lacks the links to the files that it did not have at its start.
 		if err := folder.Link(all); err != nil {
 			return err
 		}
@@ -217,10 +230,11 @@ func update(folder tmpfsmount.Folder, files executor.IdentityFiles, signal strin
 func readIdentity(folder tmpfsmount.Folder) (files executor.IdentityFiles, key tmpfsmount.File, err error) {
 	svid, svidErr := readPublic(folder, svidFile)
 	bundle, bundleErr := readPublic(folder, bundleFile)
+	company, companyErr := readOptional(folder, companyFile)
 	key, err = folder.Read(keyFile)
-	files = executor.IdentityFiles{SVID: svid, Bundle: bundle, Key: key.Data}
+	files = executor.IdentityFiles{SVID: svid, Bundle: bundle, Key: key.Data, Company: company}
 	tokensErr := readTokens(folder, &files)
-	return files, key, cmp.Or(svidErr, bundleErr, err, tokensErr)
+	return files, key, cmp.Or(svidErr, bundleErr, companyErr, err, tokensErr)
 }
 
 // readPublic returns the content of a file that need not be wiped.
@@ -228,6 +242,15 @@ func readPublic(folder tmpfsmount.Folder, name string) (data []byte, err error) 
 	f, err := folder.Read(name)
 	if err == nil {
 		err = f.Data.Use(func(b []byte) error { data = slices.Clone(b); return nil })
+	}
+	return data, err
+}
+
+// readOptional is like readPublic, but returns nil for a file that does not exist.
+func readOptional(folder tmpfsmount.Folder, name string) ([]byte, error) {
+	data, err := readPublic(folder, name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
 	}
 	return data, err
 }

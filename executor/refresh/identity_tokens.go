@@ -3,8 +3,6 @@ package refresh
 import (
 	"bytes"
 	"cmp"
-	"errors"
-	"io/fs"
 	"maps"
 	"slices"
 	"strings"
@@ -47,10 +45,8 @@ func tokenFiles(id executor.IdentityFiles, key tmpfsmount.File) (files []tmpfsmo
 // files.
 func readTokens(folder tmpfsmount.Folder, id *executor.IdentityFiles) (first error) {
 	read := func(name string) []byte {
-		data, err := readPublic(folder, name)
-		if !errors.Is(err, fs.ErrNotExist) {
-			first = cmp.Or(first, err)
-		}
+		data, err := readOptional(folder, name)
+		first = cmp.Or(first, err)
 		return data
 	}
 	id.KeySet, id.Discovery, id.Tokens = read(keySetFile), read(discoveryFile), map[string]string{}

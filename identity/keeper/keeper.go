@@ -3,7 +3,8 @@
 //
 // Invariants:
 //   - Each SVID has a key of its own, which is made here. Only the public half goes to a manager.
-//   - A task's files always have a key and an SVID that belong together.
+//   - A task's files always have a key and an SVID that belong together. A company certificate
+//     has the same key, or is absent.
 //   - The node is settled only when the caller has delivered the newest files to every task, or has
 //     failed to do so for deliveryPatience. A task's reload command must likewise have succeeded,
 //     or have had deliveryPatience to do so.
@@ -49,9 +50,10 @@ func (k *Keeper) Identify(req *api.IdentifyRequest, now time.Time) (*api.Identif
 	if !bytes.Equal(bundle, k.bundle) {
 		k.bundle = bundle
 	}
+	company := companyOfferOf(req, k.tasks)
 	for _, answer := range req.Svids {
 		if t := k.tasks[answer.GetTaskId()]; t != nil {
-			t.install(answer, now)
+			t.install(answer, company, now)
 		}
 	}
 	for _, answer := range req.Tokens {
@@ -62,7 +64,7 @@ func (k *Keeper) Identify(req *api.IdentifyRequest, now time.Time) (*api.Identif
 	reply := &api.IdentifyReply{Settled: true, ExpiresNs: k.expires()}
 	for _, t := range k.tasks {
 		t.reviewTokens(req, reply, now)
-		if err := t.review(req, reply, now); err != nil {
+		if err := t.review(req, company, reply, now); err != nil {
 			return nil, warden.Wrap(op, err)
 		}
 	}

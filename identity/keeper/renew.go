@@ -20,10 +20,11 @@ type svid struct {
 	key             sensitive.Bytes // in PEM
 	issuer          []byte          // the key identifier of the CA
 	issued, expires time.Time
+	company         companyCert
 }
 
-func newSVID(cert *x509.Certificate, key sensitive.Bytes) *svid {
-	return &svid{certPEM(cert.Raw), key, bytes.Clone(cert.AuthorityKeyId), cert.NotBefore.Add(warden.LeafBackdate), cert.NotAfter}
+func newSVID(cert *x509.Certificate, key sensitive.Bytes, company companyCert) *svid {
+	return &svid{certPEM(cert.Raw), key, bytes.Clone(cert.AuthorityKeyId), cert.NotBefore.Add(warden.LeafBackdate), cert.NotAfter, company}
 }
 
 // due returns when s must be renewed, in the managers' time. s may be nil. An SVID is due just
@@ -77,10 +78,13 @@ func (p *pendingKey) matches(cert *x509.Certificate) bool {
 }
 
 // review adds the task's part to the reply. The caller holds Keeper.mu.
-func (t *Task) review(req *api.IdentifyRequest, reply *api.IdentifyReply, now time.Time) (err error) {
+func (t *Task) review(req *api.IdentifyRequest, company companyOffer, reply *api.IdentifyReply, now time.Time) (err error) {
 	defer t.wake()
 	// SVIDs that are nearly due are renewed too, so that one call serves many tasks.
 	due, soon := t.svid.due(req), time.Unix(0, req.TimeNs+req.TtlNs/30)
+	if t.reviewCompany(req, company, now) {
+		due = time.Unix(0, req.TimeNs)
+	}
 	if !t.wanted || due.After(soon) {
 		t.dropPending()
 		t.trouble = nil
@@ -147,7 +151,7 @@ func checkClock(req *api.IdentifyRequest, now time.Time, has *svid) error {
 }
 
 // install takes a manager's answer to the pending key. The caller holds Keeper.mu.
-func (t *Task) install(answer *api.TaskSVID, now time.Time) {
+func (t *Task) install(answer *api.TaskSVID, company companyOffer, now time.Time) {
 	if t.pending == nil {
 		return
 	}
@@ -167,7 +171,7 @@ func (t *Task) install(answer *api.TaskSVID, now time.Time) {
 	if t.svid != nil {
 		t.svid.key.Wipe()
 	}
-	t.svid, t.pending = newSVID(cert, t.pending.private), nil
+	t.svid, t.pending = newSVID(cert, t.pending.private, company.take(answer, cert)), nil
 }
 
 func (t *Task) dropPending() {

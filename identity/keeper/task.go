@@ -38,6 +38,8 @@ type Task struct {
 	failing time.Time // since when each delivery has failed, or zero
 	retry   time.Time // no key is sent before this time
 
+	companyTrouble error // why the task does not get the company certificate that is due
+
 	loads    uint64    // counts the calls of AwaitLoad
 	unloaded time.Time // when the program got files that it has yet to load, or zero
 }
@@ -100,9 +102,9 @@ func (t *Task) Resume(has executor.IdentityFiles) error {
 	t.k.mu.Lock()
 	defer t.k.mu.Unlock()
 	t.tokens.set = cmp.Or(t.tokens.set, tokens)
-	t.given = files{svid: newSVID(cert, sensitive.Bytes{})}
+	t.given = files{svid: newSVID(cert, sensitive.Bytes{}, companyCert{})}
 	if t.svid == nil {
-		t.svid = newSVID(cert, has.Key.Clone())
+		t.svid = newSVID(cert, has.Key.Clone(), resumeCompany(has.Company, cert))
 	}
 	t.wake()
 	return nil
@@ -120,7 +122,9 @@ func (t *Task) State() (ready bool, trouble error) {
 	return t.svid != nil && t.tokens.set.covers(t.tokens.audiences), t.problem()
 }
 
-func (t *Task) problem() error { return cmp.Or(t.trouble, t.tokens.refusal, t.tokens.withheld) }
+func (t *Task) problem() error {
+	return cmp.Or(t.trouble, t.tokens.refusal, t.tokens.withheld, t.companyTrouble)
+}
 
 func (t *Task) newest() files { return files{t.svid, t.k.bundle, t.tokens.set, t.k.documents} }
 
@@ -233,5 +237,6 @@ func (f files) equal(g files) bool {
 
 func (f files) contents() executor.IdentityFiles {
 	return executor.IdentityFiles{SVID: f.svid.cert, Bundle: f.bundle, Key: f.svid.key.Clone(), Derive: keystore.Derive,
-		Tokens: f.tokens.all(), KeySet: []byte(f.documents.keySet), Discovery: []byte(f.documents.discovery)}
+		Tokens: f.tokens.all(), KeySet: []byte(f.documents.keySet), Discovery: []byte(f.documents.discovery),
+		Company: f.svid.company.file()}
 }

@@ -15,9 +15,11 @@ import (
 	"warden/internal/chans"
 )
 
-// files lists the watched files. A program that reads key.pem also reads svid.pem.
+// files lists the watched files. A program that reads key.pem also reads a certificate. A company
+// certificate is replaced together with the SVID, so a read of either counts as one of the SVID.
 var files = map[string]kind{
 	"svid.pem": svid, "combined.pem": svid, "keystore.p12": svid, "pgjdbc.p12": svid,
+	"company.pem": svid, "company-combined.pem": svid, "company.p12": svid,
 	"bundle.pem": bundle, "truststore.p12": bundle,
 }
 

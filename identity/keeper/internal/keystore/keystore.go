@@ -21,7 +21,8 @@ import (
 // and only the mode of a file protects the key.
 const password = "changeit"
 
-// Derive returns combined.pem, keystore.p12, pgjdbc.p12 and truststore.p12. The caller wipes their
+// Derive returns combined.pem, keystore.p12, pgjdbc.p12 and truststore.p12. For a task with a
+// company certificate, it also returns company-combined.pem and company.p12. The caller wipes their
 // data. Errors: CodeInvalid. No error quotes the key.
 func Derive(id executor.IdentityFiles) (files []executor.DerivedFile, err error) {
 	err = id.Key.Use(func(key []byte) error {
@@ -37,19 +38,38 @@ func Derive(id executor.IdentityFiles) (files []executor.DerivedFile, err error)
 		if err != nil {
 			return err
 		}
+		company, err := companyFiles(id.Company, key)
+		if err != nil {
+			return err
+		}
 		files = []executor.DerivedFile{
 			{Name: "combined.pem", Data: sensitive.New(slices.Concat(id.SVID, key))},
 			{Name: "keystore.p12", Data: sensitive.New(keys)},
 			{Name: "pgjdbc.p12", Data: sensitive.New(named)},
 			{Name: "truststore.p12", Data: sensitive.New(trust), Public: true},
 		}
+		files = append(files, company...)
 		return nil
 	})
 	return files, warden.Recode(warden.CodeInvalid, "encoding the PKCS #12 stores", err)
 }
 
-func keyStore(svidPEM, keyPEM []byte) ([]byte, error) {
-	certs, err := certificates(svidPEM)
+func companyFiles(chainPEM, keyPEM []byte) ([]executor.DerivedFile, error) {
+	if len(chainPEM) == 0 {
+		return nil, nil
+	}
+	keys, err := keyStore(chainPEM, keyPEM)
+	if err != nil {
+		return nil, err
+	}
+	return []executor.DerivedFile{
+		{Name: "company-combined.pem", Data: sensitive.New(slices.Concat(chainPEM, keyPEM))},
+		{Name: "company.p12", Data: sensitive.New(keys)},
+	}, nil
+}
+
+func keyStore(chainPEM, keyPEM []byte) ([]byte, error) {
+	certs, err := certificates(chainPEM)
 	if err != nil {
 		return nil, err
 	}
