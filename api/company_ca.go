@@ -23,6 +23,24 @@ func (c *CompanyCA) Newest() *CompanyIssuer {
 	return nil
 }
 
+// Find returns c's entry for the CA that issuer describes, or nil. The serial alone does not name a
+// CA, because a company may use the serial of an expired CA again. c may be nil.
+func (c *CompanyCA) Find(issuer *CompanyIssuer) *CompanyIssuer {
+	for _, own := range c.GetIssuers() {
+		if own.GetSerial() == issuer.GetSerial() && own.GetNotAfterNs() == issuer.GetNotAfterNs() {
+			return own
+		}
+	}
+	return nil
+}
+
 // Active reports whether the record still has what the CA needs for signing. The result is the same
 // for a copy of the record from which the keys were removed.
 func (i *CompanyIssuer) Active() bool { return len(i.GetChain()) > 0 }
+
+// KnownTo reports whether the host of the removed node may have the CA's key. The removal of a
+// manager exposes every CA and drops the request, so a CA that was exposed later has a newer key.
+func (i *CompanyIssuer) KnownTo(t *Tombstone) bool {
+	isExposed := i.GetExposure() != CompanyExposure_COMPANY_EXPOSURE_NONE
+	return t.GetWasManager() && isExposed && i.GetExposedNs() <= t.GetRemovedNs()
+}

@@ -274,6 +274,8 @@ type CompanyIssuer struct {
 	// The CA signs from this time on, until a later CA of the list signs.
 	SignsFromNs int64           `protobuf:"varint,4,opt,name=signs_from_ns,json=signsFromNs,proto3" json:"signs_from_ns,omitempty"`
 	Exposure    CompanyExposure `protobuf:"varint,5,opt,name=exposure,proto3,enum=warden.v1.CompanyExposure" json:"exposure,omitempty"`
+	// When the CA was first exposed, or 0. Set by the store.
+	ExposedNs int64 `protobuf:"varint,12,opt,name=exposed_ns,json=exposedNs,proto3" json:"exposed_ns,omitempty"`
 	// The CA's revocation list in DER. The list is empty, and is valid for as long as the CA. It is
 	// dropped when no leaf of the CA can be valid any more.
 	Crl []byte `protobuf:"bytes,6,opt,name=crl,proto3" json:"crl,omitempty"`
@@ -354,6 +356,13 @@ func (x *CompanyIssuer) GetExposure() CompanyExposure {
 		return x.Exposure
 	}
 	return CompanyExposure_COMPANY_EXPOSURE_NONE
+}
+
+func (x *CompanyIssuer) GetExposedNs() int64 {
+	if x != nil {
+		return x.ExposedNs
+	}
+	return 0
 }
 
 func (x *CompanyIssuer) GetCrl() []byte {
@@ -588,14 +597,16 @@ const file_company_ca_proto_rawDesc = "" +
 	"\adomains\x18\x01 \x03(\tR\adomains\x12)\n" +
 	"\x10excluded_domains\x18\x02 \x03(\tR\x0fexcludedDomains\x12\x1f\n" +
 	"\vclient_auth\x18\x03 \x01(\bR\n" +
-	"clientAuth\"\xa0\x03\n" +
+	"clientAuth\"\xbf\x03\n" +
 	"\rCompanyIssuer\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x1b\n" +
 	"\tsigned_by\x18\x02 \x01(\tR\bsignedBy\x12 \n" +
 	"\fnot_after_ns\x18\x03 \x01(\x03R\n" +
 	"notAfterNs\x12\"\n" +
 	"\rsigns_from_ns\x18\x04 \x01(\x03R\vsignsFromNs\x126\n" +
-	"\bexposure\x18\x05 \x01(\x0e2\x1a.warden.v1.CompanyExposureR\bexposure\x12\x10\n" +
+	"\bexposure\x18\x05 \x01(\x0e2\x1a.warden.v1.CompanyExposureR\bexposure\x12\x1d\n" +
+	"\n" +
+	"exposed_ns\x18\f \x01(\x03R\texposedNs\x12\x10\n" +
 	"\x03crl\x18\x06 \x01(\fR\x03crl\x12\x1d\n" +
 	"\n" +
 	"sealed_key\x18\a \x01(\fR\tsealedKey\x12\x14\n" +

@@ -35,6 +35,7 @@ func rulePut(x *tx, kind api.Kind, old, next Record) error {
 		if err == nil {
 			ruleManagerKeys(x, as[*api.Tombstone](old), n)
 			ruleTheft(x, as[*api.Tombstone](old), n)
+			exposeCompanyCA(x, as[*api.Tombstone](old), n)
 		}
 		return err
 	case *api.Zone:
@@ -168,7 +169,7 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 	}
 	if err := cmp.Or(checkAutoUnlock(old, next), ruleDataPath(x, old, next), checkRetention(old, next), checkAuditKey(old, next),
 		checkAPICA(next), checkBackupRecipients(next), checkWorkloadCA(next), ruleTrustDomain(x, old, next),
-		ruleIssuers(x, old, next)); err != nil {
+		ruleIssuers(x, old, next), ruleCompanyCA(x, old, next)); err != nil {
 		return err
 	}
 	if old == nil {

@@ -112,7 +112,7 @@ func TestResetTimeRefused(t *testing.T) {
 var notMoments = strings.Fields(`leaf_ttl_ns leaf_not_before_ns leaf_not_after_ns not_after_ns offline_limit_ns stop_grace_ns
 	restart_delay_ns restart_window_ns interval_ns timeout_ns start_period_ns start_interval_ns delay_ns monitor_ns
 	audit_retention_ns static_ns key_ttl_ns identity_ttl_ns heartbeat_ns overlap_ns overtime_ns refused_ns gap_ns every_ns rotate_every_ns
-	ttl_ns read_expires_ns lease_ns`)
+	ttl_ns read_expires_ns lease_ns chain_not_after_ns`)
 
 // eachTime calls f for every nanosecond field of m and of its nested messages. It creates the
 // nested messages that are missing.

@@ -32,6 +32,21 @@ func Cluster(id string) *api.Cluster {
 		LeafTtlNs: int64(warden.LeafTTLDefault), Keyset: []byte("keyset"), KeysetGeneration: 1, ApplyVersion: warden.ApplyVersion}
 }
 
+// CompanyIssuer returns a company CA that signs from the time now on, for a year. Its certificate
+// and key are stand-ins.
+func CompanyIssuer(serial string, now int64) *api.CompanyIssuer {
+	end := time.Unix(0, now).AddDate(1, 0, 0).Truncate(time.Second).UnixNano()
+	return &api.CompanyIssuer{Serial: serial, SignedBy: "Example Issuing CA", NotAfterNs: end, SignsFromNs: now, Crl: []byte("list"),
+		SealedKey: []byte("sealed"), Chain: [][]byte{[]byte("certificate")}, ChainNotAfterNs: end,
+		Limits: CompanyRequest().Limits, Requested: CompanyRequest().Limits}
+}
+
+// CompanyRequest returns a request for a company CA, whose CSR and key are stand-ins.
+func CompanyRequest() *api.CompanyRequest {
+	limits := &api.CompanyLimits{Domains: []string{"shop.example.org"}}
+	return &api.CompanyRequest{Csr: []byte("request"), SealedKey: []byte("sealed"), Limits: limits}
+}
+
 // Zone returns a zone.
 func Zone(name string) *api.Zone { return &api.Zone{Id: warden.NewID(), Name: name} }
 

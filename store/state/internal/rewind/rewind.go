@@ -40,6 +40,11 @@ func Back[R Record](old R, now int64, back func(int64) int64) R {
 		if rotation := r.GetRootRotation(); rotation != nil {
 			follow(&rotation.DeadlineNs, rotation.GetStartedNs())
 		}
+		for _, issuer := range r.GetCompanyCa().GetIssuers() {
+			if awaitsOverlap(r, issuer) {
+				follow(&issuer.SignsFromNs, r.GetMeta().GetUpdatedNs())
+			}
+		}
 	case *api.Task:
 		follow(&r.StartAfterNs, r.GetMeta().GetCreatedNs())
 	case *api.Token:
@@ -63,6 +68,12 @@ func Back[R Record](old R, now int64, back func(int64) int64) R {
 	return next
 }
 
+// awaitsOverlap reports whether the company CA did not sign yet at the last change of the record.
+// Its start is then a deadline, and the record still has the key of the CA that signs until then.
+func awaitsOverlap(c *api.Cluster, issuer *api.CompanyIssuer) bool {
+	return issuer.GetSignsFromNs() > c.GetMeta().GetUpdatedNs()
+}
+
 // PastTimes returns the fields of the record that say when something happened. The validity of a
 // certificate is not among them: it is signed, and only a new certificate changes it.
 func PastTimes(r Record) []*int64 {
@@ -84,6 +95,12 @@ func PastTimes(r Record) []*int64 {
 		}
 		if rotation := r.GetWorkloadCa().GetRotation(); rotation != nil {
 			times = append(times, &rotation.StepNs)
+		}
+		for _, issuer := range r.GetCompanyCa().GetIssuers() {
+			times = append(times, &issuer.ExposedNs)
+			if !awaitsOverlap(r, issuer) {
+				times = append(times, &issuer.SignsFromNs)
+			}
 		}
 		for _, root := range r.GetOldRoots() {
 			times = append(times, &root.LeftNs)
