@@ -299,7 +299,7 @@ func (o *Orchestrator) note(v *store.View, c store.Changes, todo *work) {
 		// A paused update may have lost its way back.
 		case api.Kind_KIND_SECRET_VERSION, api.Kind_KIND_CONFIG_VERSION:
 			versionRemoved = versionRemoved || v.Object(k.Kind, k.ID) == nil
-		// The workload CA or the lifetime of SVIDs may have changed.
+		// The workload CA, the company CA or the lifetime of SVIDs may have changed.
 		case api.Kind_KIND_CLUSTER:
 			for _, s := range v.Services() {
 				if firstfiles.ServiceAsks(s) {

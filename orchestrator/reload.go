@@ -32,8 +32,7 @@ func (r *reconciler) restartNeed(w *want, t *api.Task) firstfiles.Need {
 		return firstfiles.None
 	}
 	c := r.cluster
-	ttl := c.settings.SVIDLifetime(c.zone(t.GetSpec().GetZone()))
-	need, next := firstfiles.Judge(c.settings.GetWorkloadCa(), w.service, t, ttl, r.in.Now)
+	need, next := firstfiles.Pace(c.settings, c.zone(t.GetSpec().GetZone()), w.service, t, r.in.Now)
 	if next != 0 {
 		r.wake(w.service, next)
 	}
@@ -52,7 +51,8 @@ type dueSlot struct {
 // It follows the service's update policy, but takes only a minority of the slots down, so that a
 // quorum stays. Tasks that are cut off go all at once, because a successor could not join them.
 // Failing successors pause the restart, except for tasks whose CA was stolen and has left the
-// bundle. A task is stopped only if its successor would find a node.
+// bundle. Neither exception holds for a task that still serves the company's clients. A task is
+// stopped only if its successor would find a node.
 func (r *reconciler) restartForIdentity(w *want, used []*slot, members int) {
 	if !firstfiles.ServiceAsks(w.service) && w.service.GetRestartBefore() == 0 {
 		return
@@ -64,8 +64,7 @@ func (r *reconciler) restartForIdentity(w *want, used []*slot, members int) {
 	room, pauses := r.restartRoom(w, used, members, due[0].need >= firstfiles.Late)
 	var free, costly []dueSlot // The restart of a free slot takes nothing away that works.
 	for _, x := range due {
-		// The successors may be failing because they cannot join a task whose CA is withdrawn.
-		if pauses && firstfiles.Withdrawn(r.cluster.settings.GetWorkloadCa(), x.current) {
+		if pauses && r.overridesPause(x.current) {
 			x.need = firstfiles.Unsafe
 		}
 		switch {
@@ -83,6 +82,15 @@ func (r *reconciler) restartForIdentity(w *want, used []*slot, members int) {
 	}
 	costly = r.withSuccessors(w, costly)
 	r.restartSlots(w, costly[:min(len(costly), max(room, 0))])
+}
+
+// overridesPause reports whether the task must stop although successors fail. They may be
+// failing because they cannot join a task whose CA is withdrawn. That guess does not justify an
+// outage for the company's clients.
+func (r *reconciler) overridesPause(t *api.Task) bool {
+	c := r.cluster
+	return firstfiles.Withdrawn(c.settings.GetWorkloadCa(), t) &&
+		!firstfiles.ServesCompany(c.settings, c.zone(t.GetSpec().GetZone()), t, r.in.Now)
 }
 
 // dueSlots returns the slots that need a restart and can have one. The most urgent come first, and

@@ -64,7 +64,7 @@ func (f *serviceFiles) add(v *store.View, t *api.Task, now time.Time) {
 	if f.service == nil || t.DesiredState != api.TaskState_TASK_RUNNING {
 		return
 	}
-	need, _ := firstfiles.Judge(w, f.service, t, lifetime(v, t), now.UnixNano())
+	need, _ := firstfiles.Judge(v.Cluster(), zoneOf(v, t), f.service, t, now.UnixNano())
 	list(&f.due, need > firstfiles.None)
 	f.need = max(f.need, need)
 
@@ -78,8 +78,10 @@ func (f *serviceFiles) add(v *store.View, t *api.Task, now time.Time) {
 
 // lifetime returns the lifetime of the task's new SVIDs.
 func lifetime(v *store.View, t *api.Task) time.Duration {
-	return identity.TTL(v.Cluster(), v.Zone(t.GetSpec().GetZone()))
+	return identity.TTL(v.Cluster(), zoneOf(v, t))
 }
+
+func zoneOf(v *store.View, t *api.Task) *api.Zone { return v.Zone(t.GetSpec().GetZone()) }
 
 const (
 	// slowStart is how long a task may take to begin working before it counts as an obstacle.
@@ -94,7 +96,8 @@ func (f *serviceFiles) obstacle(v *store.View, now time.Time) string {
 	if len(f.due) == 0 {
 		return ""
 	}
-	moved := v.Cluster().GetMeta().GetUpdatedNs() // A change of the CA may have made them due.
+	// A change of a CA, or the end of an overlap, may have made them due.
+	moved := max(v.Cluster().GetMeta().GetUpdatedNs(), v.Cluster().GetCompanyCa().Signing(now.UnixNano()).GetSignsFromNs())
 	cause := "no node would take a successor of " + f.due[0].Name()
 	for _, t := range v.PresentByService(f.id) {
 		shouldRun, why := t.DesiredState == api.TaskState_TASK_RUNNING, whyNotWorking(t, now)

@@ -94,6 +94,8 @@ func (f *serviceFiles) heldRestart(v *store.View, now time.Time) (found finding.
 		risk = "their CA has left the bundle"
 	case len(f.awaited) > 0 && f.need == firstfiles.Due:
 		risk = "a change of the workload CA needs their restart"
+	case f.need == firstfiles.Due && firstfiles.CompanyOutdated(v.Cluster(), zoneOf(v, first), first, now.UnixNano()):
+		risk = "they have no certificate of the present company CA"
 	}
 	if f.need >= firstfiles.Late {
 		found.Add(finding.RestartLate, f.name, taskNames(f.due), risk, why)
@@ -122,7 +124,12 @@ func (f *serviceFiles) unreadSVID(v *store.View, now time.Time) (found finding.L
 	expires := time.Unix(0, first.Status.Reloading.ReadExpiresNs)
 	fate, isUrgent := ending(expires, now), firstfiles.AboutToExpire(expires.Sub(now), lifetime(v, first))
 	if hasLeft(v.Cluster().GetWorkloadCa(), first.Status.Reloading.ReadIssuer) {
-		fate, isUrgent = "is from a CA that has left the bundle, and "+fate, true
+		origin := "is from a CA that has left the bundle"
+		if firstfiles.GetsCompanyCert(v.Cluster(), zoneOf(v, first), first, now.UnixNano()) {
+			// The node does not say which of the two certificates the program reads.
+			origin = "belongs to an SVID whose CA has left the bundle"
+		}
+		fate, isUrgent = origin+", and "+fate, true
 	}
 	switch names, how := taskNames(tasks), f.howToFollow(wasTold); {
 	case !wasTold:

@@ -17,7 +17,7 @@ type Need int
 const (
 	None Need = iota
 	// Due means that the first SVID has less than a third of its lifetime left, or that a change of
-	// the CA needs the restart.
+	// the workload CA or of the company CA needs the restart.
 	Due
 	// Late means that the first SVID is about to expire.
 	Late
@@ -67,26 +67,27 @@ func Awaited(w *api.WorkloadCA, t *api.Task) bool {
 	return AsksForRestart(t.GetSpec()) && startedBefore(t, w.GetOutdatedBefore())
 }
 
-// Judge returns how urgently a task of the service s must be replaced. ttl is the present lifetime
-// of SVIDs in the task's zone. next is when the need rises through age alone, or 0. Times are
-// command times in Unix nanoseconds.
-func Judge(w *api.WorkloadCA, s *api.Service, t *api.Task, ttl time.Duration, now int64) (need Need, next int64) {
+// Judge returns how urgently a task of the service s must be replaced. zone is the task's zone.
+// next is when the need may rise through time alone, or 0. Times are command times in Unix
+// nanoseconds.
+func Judge(c *api.Cluster, zone *api.Zone, s *api.Service, t *api.Task, now int64) (need Need, next int64) {
+	w := c.GetWorkloadCa()
 	if !AsksForRestart(t.GetSpec()) {
 		return judgeRequest(w, s, t), 0
 	}
 	if !holdsIdentity(t) {
 		return None, 0
 	}
-	need, next = judgeAge(t, ttl, now)
+	need, next = judgeAge(t, c.SVIDLifetime(zone), now)
 	switch {
 	case Withdrawn(w, t):
 		return Unsafe, 0
 	case startedBefore(t, w.GetDistrustedBefore()):
 		return CutOff, 0
-	case Awaited(w, t):
+	case Awaited(w, t), CompanyOutdated(c, zone, t, now):
 		return max(need, Due), next
 	}
-	return need, next
+	return need, orOverlapEnd(next, c.GetCompanyCa(), now)
 }
 
 // judgeRequest judges a task that is replaced only at an operator's request. Such a task may well
@@ -122,14 +123,17 @@ func judgeAge(t *api.Task, ttl time.Duration, now int64) (need Need, next int64)
 }
 
 // Expiry returns the earliest time at which the task's first SVID can expire, in Unix nanoseconds.
-func Expiry(t *api.Task) int64 {
-	placed := t.GetMeta().GetCreatedNs()
+func Expiry(t *api.Task) int64 { return placed(t) + t.GetIdentityStart().GetTtlNs() }
+
+// placed returns when the task got its node.
+func placed(t *api.Task) int64 {
+	at := t.GetMeta().GetCreatedNs()
 	for _, s := range t.GetStates() {
 		if s.GetState() == api.TaskState_TASK_ASSIGNED {
-			placed = s.GetTimeNs()
+			at = s.GetTimeNs()
 		}
 	}
-	return placed + t.GetIdentityStart().GetTtlNs()
+	return at
 }
 
 // startedBefore reports whether the task holds an identity, and was placed before the workload CA
