@@ -5987,7 +5987,7 @@ type StatusReply struct {
 	DataPathPort uint32 `protobuf:"varint,40,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
 	// How long the audit log keeps a record, or 0 if the cluster has no audit log yet.
 	AuditRetentionNs int64 `protobuf:"varint,85,opt,name=audit_retention_ns,json=auditRetentionNs,proto3" json:"audit_retention_ns,omitempty"`
-	// What a thief can still use, each with the step that ends it. notes has these lines too.
+	// What a thief can still use, each with the step that ends it. findings has these lines too.
 	Stolen []string `protobuf:"bytes,150,rep,name=stolen,proto3" json:"stolen,omitempty"`
 	// The lines of unwell and notes as values. An older manager sends none.
 	Findings []*Finding `protobuf:"bytes,250,rep,name=findings,proto3" json:"findings,omitempty"`
@@ -7303,8 +7303,10 @@ type ClusterFacts struct {
 	// The time at which the last backup was stored, or 0 if there is none.
 	LastBackupNs     int64  `protobuf:"varint,120,opt,name=last_backup_ns,json=lastBackupNs,proto3" json:"last_backup_ns,omitempty"`
 	BackupRecipients uint64 `protobuf:"varint,121,opt,name=backup_recipients,json=backupRecipients,proto3" json:"backup_recipients,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The earliest expiry in the chain of the newest company CA, or 0.
+	CompanyNotAfterNs int64 `protobuf:"varint,145,opt,name=company_not_after_ns,json=companyNotAfterNs,proto3" json:"company_not_after_ns,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ClusterFacts) Reset() {
@@ -7543,6 +7545,13 @@ func (x *ClusterFacts) GetLastBackupNs() int64 {
 func (x *ClusterFacts) GetBackupRecipients() uint64 {
 	if x != nil {
 		return x.BackupRecipients
+	}
+	return 0
+}
+
+func (x *ClusterFacts) GetCompanyNotAfterNs() int64 {
+	if x != nil {
+		return x.CompanyNotAfterNs
 	}
 	return 0
 }
@@ -9002,7 +9011,7 @@ const file_control_proto_rawDesc = "" +
 	"\raudit_missing\x18\x12 \x01(\x04R\fauditMissing\x12#\n" +
 	"\raudit_failing\x18\x13 \x01(\bR\fauditFailing\x12\x1f\n" +
 	"\vaudit_bytes\x18\x14 \x01(\x04R\n" +
-	"auditBytes\"\x9e\t\n" +
+	"auditBytes\"\xd0\t\n" +
 	"\fClusterFacts\x12)\n" +
 	"\x11root_not_after_ns\x18\x01 \x01(\x03R\x0erootNotAfterNs\x12/\n" +
 	"\x14issuing_not_after_ns\x18\x02 \x01(\x03R\x11issuingNotAfterNs\x12-\n" +
@@ -9035,7 +9044,8 @@ const file_control_proto_rawDesc = "" +
 	"\x0erenewal_due_ns\x18\x1a \x01(\x03R\frenewalDueNs\x12-\n" +
 	"\x13secret_not_after_ns\x18\x1b \x01(\x03R\x10secretNotAfterNs\x12$\n" +
 	"\x0elast_backup_ns\x18x \x01(\x03R\flastBackupNs\x12+\n" +
-	"\x11backup_recipients\x18y \x01(\x04R\x10backupRecipients\"\x94\x03\n" +
+	"\x11backup_recipients\x18y \x01(\x04R\x10backupRecipients\x120\n" +
+	"\x14company_not_after_ns\x18\x91\x01 \x01(\x03R\x11companyNotAfterNs\"\x94\x03\n" +
 	"\vLeaderFacts\x122\n" +
 	"\bmanagers\x18\x01 \x03(\v2\x16.warden.v1.ManagerLockR\bmanagers\x12\x1a\n" +
 	"\bsessions\x18\x02 \x01(\x04R\bsessions\x12\x1f\n" +

@@ -39,6 +39,7 @@ func ClusterFacts(v *store.View, now time.Time) *api.ClusterFacts {
 		Zones: uint64(len(v.Zones())), NodesRemoved: uint64(len(v.Tombstones())),
 		UnlockThreshold: cluster.UnlockThreshold(c),
 		LastBackupNs:    v.LastBackup(), BackupRecipients: uint64(len(c.GetBackupRecipients())),
+		CompanyNotAfterNs: c.GetCompanyCa().Newest().GetChainNotAfterNs(),
 	}
 	for _, n := range v.Nodes() {
 		manager := n.EffectiveRole() == api.Role_ROLE_MANAGER

@@ -158,6 +158,7 @@ func find(r report.Status, v *store.View, in inputs) {
 	r.Join(in.renewals, volumes.Findings(v, r.Nodes), twoWriters(v), transfers.Findings(v, in.states))
 	authority.ReportIdentities(r, v, now)
 	authority.ReportServiceFiles(r, v, now)
+	authority.ReportCompany(r, v, now)
 	r.Join(brokenEngines(v), idleNodes(visible), droppedProtections(visible))
 	if !v.SeesAllZones() { // The reply would drop the other findings.
 		return

@@ -1,0 +1,144 @@
+package authority
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/clusterhealth"
+	"warden/control/internal/report"
+	"warden/internal/clients/finding"
+	"warden/internal/keys/firstfiles"
+	"warden/store"
+)
+
+// ReportCompany reports the company CAs that are exposed or expire, and the nodes that are too old
+// for company certificates. An operator who is limited to zones learns of an expiry only if a task
+// of these zones gets such a certificate. Pure.
+func ReportCompany(r report.Status, v *store.View, now time.Time) {
+	company := v.Cluster().GetCompanyCa()
+	if len(company.GetIssuers()) == 0 {
+		return
+	}
+	tasks := slices.DeleteFunc(slices.Clone(v.Tasks()), func(t *api.Task) bool {
+		return !firstfiles.GetsCompanyCert(v.Cluster(), zoneOf(v, t), t, now.UnixNano())
+	})
+	if v.SeesAllZones() {
+		reportCompanyExposed(r, company, now)
+	}
+	if v.SeesAllZones() || len(tasks) > 0 {
+		r.Join(companyExpiry(company, now), companyGap(company, now))
+	}
+	r.Join(companyOldNodes(v, tasks))
+}
+
+// reportCompanyExposed reports each unexpired CA whose key is known outside the cluster. A stolen
+// one also enters the list of what a thief can still use.
+func reportCompanyExposed(r report.Status, company *api.CompanyCA, now time.Time) {
+	var found finding.List
+	var stolen []string
+	for _, issuer := range slices.Backward(company.Issuers) {
+		if issuer.Exposure == api.CompanyExposure_COMPANY_EXPOSURE_NONE || issuer.NotAfterNs < now.UnixNano() {
+			continue
+		}
+		what, step := describeCompanyCA(issuer), howToEndExposure(company, issuer, now)
+		if issuer.Exposure == api.CompanyExposure_COMPANY_EXPOSURE_REMOVED {
+			found.Add(finding.CompanyKnown, what, step)
+		} else {
+			found.Add(finding.CompanyExposed, what, step)
+			stolen = append(stolen, what+": "+step)
+		}
+	}
+	const further = "and %d more company CAs: see `wardenctl identity company`"
+	r.Stolen = append(r.Stolen, report.First(stolen, report.ProblemsMax, further)...)
+	r.Join(found.First(report.ProblemsMax, further))
+}
+
+// describeCompanyCA says what the company needs to know for a revocation.
+func describeCompanyCA(issuer *api.CompanyIssuer) string {
+	signer := ""
+	if issuer.SignedBy != "" { // A restore may know only the serial and the expiry.
+		signer = fmt.Sprintf("signed by %q, ", issuer.SignedBy)
+	}
+	return fmt.Sprintf("the company CA with the serial %s (%svalid until %s)", issuer.Serial, signer, formatNanos(issuer.NotAfterNs))
+}
+
+// howToEndExposure returns the steps that are left until an exposed CA is revoked.
+func howToEndExposure(company *api.CompanyCA, issuer *api.CompanyIssuer, now time.Time) string {
+	revoke := "let the company revoke it, and run `wardenctl identity company revoked " + issuer.Serial + "`"
+	switch issuer {
+	case company.Newest():
+		return "replace it, beginning with `wardenctl identity company csr`. Then " + revoke
+	case company.Signing(now.UnixNano()):
+		return "wait until it stops signing at " + formatNanos(handover(company, issuer)) + ". Then " + revoke
+	}
+	return revoke
+}
+
+// handover returns when a later CA takes over from issuer, or 0 if there is none.
+func handover(company *api.CompanyCA, issuer *api.CompanyIssuer) (at int64) {
+	for _, later := range company.Issuers[slices.Index(company.Issuers, issuer)+1:] {
+		if later.Active() {
+			at = clusterhealth.Earlier(at, later.SignsFromNs)
+		}
+	}
+	return at
+}
+
+// companyExpiry finds that the newest CA needs a successor.
+func companyExpiry(company *api.CompanyCA, now time.Time) (found finding.List) {
+	newest := company.Newest()
+	if newest == nil || time.Unix(0, newest.ChainNotAfterNs).Sub(now) >= clusterhealth.CompanyWarning(newest) {
+		return nil
+	}
+	how := "Request a new CA with `wardenctl identity company csr`"
+	if company.Request != nil {
+		how = "Let the company sign the request that `wardenctl identity company csr` prints, and install the answer"
+	}
+	if newest.ChainNotAfterNs < newest.NotAfterNs {
+		how = "A CA above it sets that end, so the company must renew that CA first. " + how
+	}
+	found.Add(finding.CompanyExpires, newest.Serial, companyEnding(newest, now), how)
+	return found
+}
+
+// companyGap finds that the CA that signs expires before its successor takes over.
+func companyGap(company *api.CompanyCA, now time.Time) (found finding.List) {
+	signing := company.Signing(now.UnixNano())
+	if signing == nil {
+		return nil
+	}
+	if at := handover(company, signing); at > signing.ChainNotAfterNs {
+		found.Add(finding.CompanyExpires, signing.Serial, companyEnding(signing, now),
+			"Its successor signs only from "+formatNanos(at)+". "+
+				"Install the newest CA again without an overlap: `wardenctl identity company install FILE`")
+	}
+	return found
+}
+
+// companyEnding says when the chain of a CA expires, and what follows from that.
+func companyEnding(issuer *api.CompanyIssuer, now time.Time) string {
+	end := time.Unix(0, issuer.ChainNotAfterNs)
+	if end.After(now) {
+		return ending(end, now) + ", and no company certificate lasts longer"
+	}
+	return ending(end, now) + ", so the company's clients refuse the certificates of tasks"
+}
+
+// companyOldNodes finds the nodes that cannot write the company certificates of the tasks.
+func companyOldNodes(v *store.View, tasks []*api.Task) (found finding.List) {
+	hosts, services := map[string]bool{}, map[string]bool{}
+	for _, t := range tasks {
+		n := v.Node(t.NodeId)
+		if d := n.GetDescription(); d != nil && d.ApplyVersion < warden.CompanyCAVersion {
+			hosts[n.Hostname], services[t.ServiceName] = true, true
+		}
+	}
+	found.Add(finding.CompanyOldNodes, slices.Sorted(maps.Keys(services)), slices.Sorted(maps.Keys(hosts)))
+	return found
+}
+
+func formatNanos(ns int64) string { return warden.FormatTime(time.Unix(0, ns)) }
