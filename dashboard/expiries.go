@@ -38,6 +38,10 @@ func (s *scene) expiryRows() map[string]any {
 	}
 	add("", clusterhealth.NotAfter(c.GetWorkloadCa().GetCert()), clusterhealth.CAWarning,
 		expiryRow{Kind: "workload CA", Name: "workload CA", Detail: "signs the identities of tasks", Renews: true})
+	for _, issuer := range []*api.CompanyIssuer{c.GetCompanyCa().Signing(s.now.UnixNano()), c.GetCompanyCa().Newest()} {
+		row, warning := s.companyRow(issuer)
+		add(issuer.GetSerial(), issuer.GetChainNotAfterNs(), warning, row)
+	}
 	for e, state := range clusterhealth.Externals(c.GetWorkloadCa(), s.now) {
 		if state != clusterhealth.ExternalExpired {
 			add(e.GetName(), e.GetNotAfterNs(), clusterhealth.ExternalWarning, expiryRow{Kind: "outside host", Name: e.GetName(), Detail: string(state),
@@ -73,6 +77,18 @@ func (s *scene) rotateIssuing() step {
 		return step{Text: "To replace the issuing CA, " + s.cluster.HowToRotateIssuing()}
 	}
 	return s.needing(policy.Administer, "", s.step("Replace the issuing CA", "swarm ca --rotate-issuing"))
+}
+
+// companyRow returns the row of a company CA, and how long before its end it needs attention. A CA
+// that has a successor needs none. The status reports it if the successor comes too late.
+func (s *scene) companyRow(issuer *api.CompanyIssuer) (row expiryRow, warning time.Duration) {
+	row = expiryRow{Kind: "company CA", Name: "company CA", Detail: "serial " + issuer.GetSerial() + ", signed by " + issuer.GetSignedBy()}
+	if issuer != s.cluster.GetCompanyCa().Newest() {
+		row.Detail += "; signs until the overlap ends"
+		return row, 0
+	}
+	row.Step = new(s.needing(policy.Administer, "", s.step("Request a new one", "identity company csr")))
+	return row, clusterhealth.CompanyWarning(issuer)
 }
 
 func (s *scene) leafRow(n *api.Node) expiryRow {

@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"context"
+	"crypto/x509"
 	"encoding/base64"
 	"fmt"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"warden/policy"
 	"warden/store"
 	"warden/store/storetest"
+	"warden/test/companytest"
 )
 
 func TestNoValueReachesThePage(t *testing.T) {
@@ -211,6 +213,22 @@ func TestTheftOfIdentitiesAndGeneratedSecrets(t *testing.T) {
 		if got := s.theftOf(n).Summary; strings.Contains(got, "SVIDs") != n.HadIdentity {
 			t.Errorf("theftOf(a node with HadIdentity %v) = %q, want SVIDs mentioned exactly if the node had an identity", n.HadIdentity, got)
 		}
+	}
+}
+
+func TestExpiriesOfCompanyCAs(t *testing.T) {
+	s := &scene{now: time.Now(), records: records{cluster: storetest.Cluster("cluster")}}
+	above := companytest.New(t, s.now, func(_, issuing *x509.Certificate) { issuing.NotAfter = s.now.AddDate(0, 0, 7) }).Issuing
+	signing, next := storetest.CompanyIssuer("0A", s.now.UnixNano()), storetest.CompanyIssuer("0B", s.now.Add(time.Hour).UnixNano())
+	next.Chain, next.ChainNotAfterNs = append(next.Chain, above.Raw), above.NotAfter.UnixNano()
+	s.cluster.CompanyCa = &api.CompanyCA{Issuers: []*api.CompanyIssuer{signing, next}}
+	rows := s.expiryRows()
+	if row, _ := rows["company CA 0A"].(expiryRow); row.Expires != millis(signing.ChainNotAfterNs) || row.Warn != 0 {
+		t.Errorf("the row of the CA that has a successor = %s, want its expiry and no warning", text(row))
+	}
+	warn := above.NotAfter.Add(-above.NotAfter.Sub(above.NotBefore) / 4)
+	if row, _ := rows["company CA 0B"].(expiryRow); row.Expires != above.NotAfter.UnixMilli() || row.Warn != warn.UnixMilli() {
+		t.Errorf("the row of the newest CA = %s, want the end of its chain, and a warning from %s", text(row), warn)
 	}
 }
 

@@ -224,8 +224,8 @@ type step struct {
 
 // expiryRow is a certificate, a key or a token that can still be used, or that should be usable.
 type expiryRow struct {
-	// Kind is "root CA", "issuing CA", "workload CA", "node", "outside host", "operator key",
-	// "join token", "invitation", or "secret" for the certificate in a secret.
+	// Kind is "root CA", "issuing CA", "workload CA", "company CA", "node", "outside host",
+	// "operator key", "join token", "invitation", or "secret" for the certificate in a secret.
 	Kind    string `json:"kind"`
 	Name    string `json:"name"`
 	Detail  string `json:"detail,omitempty"`

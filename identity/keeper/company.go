@@ -68,8 +68,8 @@ func chainPEM(ders [][]byte) (chain []byte, err error) {
 // a task that gets no company certificate.
 type companyCert struct {
 	leaf []byte // in PEM; nil after a failure
-	// chain is in PEM. A failure keeps the chain too, so that the task asks again only with its next
-	// SVID or for another chain.
+	// chain is in PEM. A failure keeps the chain too, so that the task asks again only with its
+	// next SVID or for another chain.
 	chain   []byte
 	failure error
 }

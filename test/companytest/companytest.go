@@ -47,7 +47,8 @@ func (c *Company) Sign(t testing.TB, csrDER []byte, now time.Time, ttl time.Dura
 	if err != nil {
 		t.Fatal(err)
 	}
-	// crypto/x509 parses the extensions only in a certificate, so a first one serves as the template.
+	// crypto/x509 parses the extensions only in a certificate, so a first one serves as the
+	// template.
 	first := &x509.Certificate{Subject: csr.Subject, NotBefore: now, NotAfter: now.Add(ttl), ExtraExtensions: csr.Extensions}
 	template := create(t, first, c.Issuing, csr.PublicKey, c.IssuingKey)
 	template.RawSubject = nil
