@@ -1,6 +1,9 @@
 package api
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // Signing returns the CA that signs at the time now, in Unix nanoseconds, or nil. That CA may have
 // expired. c may be nil.
@@ -43,4 +46,16 @@ func (i *CompanyIssuer) Active() bool { return len(i.GetChain()) > 0 }
 func (i *CompanyIssuer) KnownTo(t *Tombstone) bool {
 	isExposed := i.GetExposure() != CompanyExposure_COMPANY_EXPOSURE_NONE
 	return t.GetWasManager() && isExposed && i.GetExposedNs() <= t.GetRemovedNs()
+}
+
+// Text describes the limits for people, such as "example.org except hr.example.org". l may be nil.
+func (l *CompanyLimits) Text() string {
+	text := strings.Join(l.GetDomains(), ", ")
+	if len(l.GetExcludedDomains()) > 0 {
+		text += " except " + strings.Join(l.ExcludedDomains, ", ")
+	}
+	if l.GetClientAuth() {
+		text += " with client authentication"
+	}
+	return text
 }

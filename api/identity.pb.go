@@ -1071,9 +1071,11 @@ type IdentityStatusReply struct {
 	StepEarliestNs int64 `protobuf:"varint,9,opt,name=step_earliest_ns,json=stepEarliestNs,proto3" json:"step_earliest_ns,omitempty"`
 	StepLatestNs   int64 `protobuf:"varint,10,opt,name=step_latest_ns,json=stepLatestNs,proto3" json:"step_latest_ns,omitempty"`
 	// The company CA without its keys. Absent if the cluster has none.
-	CompanyCa     *CompanyCA `protobuf:"bytes,11,opt,name=company_ca,json=companyCa,proto3" json:"company_ca,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	CompanyCa *CompanyCA `protobuf:"bytes,11,opt,name=company_ca,json=companyCa,proto3" json:"company_ca,omitempty"`
+	// The sorted names of the services that get a certificate from the newest company CA.
+	CompanyServices []string `protobuf:"bytes,12,rep,name=company_services,json=companyServices,proto3" json:"company_services,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *IdentityStatusReply) Reset() {
@@ -1179,6 +1181,13 @@ func (x *IdentityStatusReply) GetStepLatestNs() int64 {
 func (x *IdentityStatusReply) GetCompanyCa() *CompanyCA {
 	if x != nil {
 		return x.CompanyCa
+	}
+	return nil
+}
+
+func (x *IdentityStatusReply) GetCompanyServices() []string {
+	if x != nil {
+		return x.CompanyServices
 	}
 	return nil
 }
@@ -1706,7 +1715,7 @@ const file_identity_proto_rawDesc = "" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x1d\n" +
 	"\n" +
 	"expires_ns\x18\x02 \x01(\x03R\texpiresNs\"\x17\n" +
-	"\x15IdentityStatusRequest\"\xb4\x03\n" +
+	"\x15IdentityStatusRequest\"\xdf\x03\n" +
 	"\x13IdentityStatusReply\x12!\n" +
 	"\ftrust_domain\x18\x01 \x01(\tR\vtrustDomain\x12\x15\n" +
 	"\x06ttl_ns\x18\x02 \x01(\x03R\x05ttlNs\x12%\n" +
@@ -1722,7 +1731,8 @@ const file_identity_proto_rawDesc = "" +
 	"\x0estep_latest_ns\x18\n" +
 	" \x01(\x03R\fstepLatestNs\x123\n" +
 	"\n" +
-	"company_ca\x18\v \x01(\v2\x14.warden.v1.CompanyCAR\tcompanyCa\"\x82\x02\n" +
+	"company_ca\x18\v \x01(\v2\x14.warden.v1.CompanyCAR\tcompanyCa\x12)\n" +
+	"\x10company_services\x18\f \x03(\tR\x0fcompanyServices\"\x82\x02\n" +
 	"\x0fServiceIdentity\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +

@@ -54,8 +54,11 @@ func (d *Daemon) showOutside(ctx context.Context) (stop func(), err error) {
 // listAge is how long a revocation list is cached.
 const listAge = 10 * time.Second
 
-// revocationLists returns the handler for GET /issuing.crl and GET /root.crl, which serves the
-// lists in DER. The requests succeed only on an unlocked manager.
+// noManager says why a daemon has no revocation lists.
+const noManager = "this daemon is no manager, or is locked"
+
+// revocationLists returns the handler for GET /issuing.crl, /root.crl and /company.crl, which serves
+// the lists in DER. The requests succeed only on an unlocked manager.
 func (d *Daemon) revocationLists() http.Handler {
 	mux := http.NewServeMux()
 	for path, root := range map[string]bool{"GET /issuing.crl": false, "GET /root.crl": true} {
@@ -66,11 +69,31 @@ func (d *Daemon) revocationLists() http.Handler {
 				http.Error(w, err.Error(), http.StatusServiceUnavailable)
 				return
 			}
-			w.Header().Set("Content-Type", "application/pkix-crl")
-			w.Write(der)
+			writeList(w, der)
 		})
 	}
+	mux.HandleFunc("GET /company.crl", d.serveCompanyList)
 	return mux
+}
+
+// serveCompanyList answers with the stored list of the company CA that signs.
+func (d *Daemon) serveCompanyList(w http.ResponseWriter, _ *http.Request) {
+	_, m, _ := d.node.parts()
+	if m == nil {
+		http.Error(w, noManager, http.StatusServiceUnavailable)
+		return
+	}
+	signing := m.Store().View().Cluster().GetCompanyCa().Signing(time.Now().UnixNano())
+	if signing == nil {
+		http.Error(w, "no company CA signs in this cluster: see `wardenctl identity company`", http.StatusNotFound)
+		return
+	}
+	writeList(w, signing.Crl)
+}
+
+func writeList(w http.ResponseWriter, der []byte) {
+	w.Header().Set("Content-Type", "application/pkix-crl")
+	w.Write(der)
 }
 
 // revocationList caches one revocation list.
@@ -96,7 +119,7 @@ func (l *revocationList) get(ctx context.Context) ([]byte, error) {
 	}
 	_, m, _ := l.node.parts()
 	if m == nil {
-		return nil, warden.Errorf(warden.CodeNotManager, "", "this daemon is no manager, or is locked")
+		return nil, warden.Errorf(warden.CodeNotManager, "", noManager)
 	}
 	uri := m.Store().View().Cluster().GetSealedRootKms()
 	if len(uri) > 0 && bytes.Equal(uri, l.denied) {

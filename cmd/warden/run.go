@@ -86,7 +86,7 @@ the socket of a Docker Engine on this machine (unix:///path). HTTPS_PROXY and NO
 		"folder that may have a subfolder HOST:PORT for each syslog server, with ca.pem, and with cert.pem and key.pem for this node")
 	f.StringVar(&o.unlockProgram, "unlock-program", "", "absolute path of a program with which this manager unlocks itself if the cluster allows that, such as /usr/lib/warden/unlock-tpm2 (default: none)")
 	f.StringVar(&o.metrics, "metrics", "", "address[:port] that serves metrics for Prometheus; a port alone means loopback (default: off)")
-	f.StringVar(&o.crl, "crl", "", "address[:port] where a manager serves revocation lists for programs outside the cluster, as /issuing.crl and /root.crl; a port alone means loopback (default: off)")
+	f.StringVar(&o.crl, "crl", "", "address[:port] where a manager serves revocation lists for programs outside the cluster, as /issuing.crl, /root.crl and /company.crl; a port alone means loopback (default: off)")
 	f.StringVar(&o.logLevel, "log-level", "info", "lowest level to log: debug, info, warn or error")
 	f.StringVar(&o.logFormat, "log-format", "text", "format of the log: text or json")
 	return cmd

@@ -135,7 +135,8 @@ var namingNothing = map[string]string{
 		"swarm ca crl, swarm unlock-key, swarm rotate-dek, swarm reset-time, swarm resume, swarm release-brake, network rotate-keys, " +
 		"audit ls, audit export, audit verify, audit key, backup create, backup recipient add, backup recipient ls, backup recipient rm, " +
 		"oidc add, oidc ls, oidc rm, oidc update, identity bundle, identity issue, identity publish, identity rotate, identity status, " +
-		"swarm export, swarm apply",
+		"identity company, identity company csr, identity company install, identity company crl, identity company revoked, " +
+		"identity company rm, swarm export, swarm apply",
 	"they act on one host at its socket": "swarm init, swarm join, swarm leave, swarm reconnect, swarm unlock, swarm guard, dial-stdio",
 	"they work with the user's own files and keys": "login, node report, context ls, context use, context show, context rm, context export, " +
 		"context import, context update, backup key, backup verify, stack config, version, help, man, completion bash, " +

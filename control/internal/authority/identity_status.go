@@ -10,6 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/clusterhealth"
+	"warden/control/internal/cluster"
 	"warden/control/internal/core"
 	"warden/control/internal/lookup"
 	"warden/control/internal/needs"
@@ -21,7 +22,7 @@ import (
 	"warden/store"
 )
 
-// IdentityStatus describes the workload CA, and the SVIDs in the caller's zones.
+// IdentityStatus describes the workload CA, the company CA, and the SVIDs in the caller's zones.
 func IdentityStatus(ctx context.Context, s *core.Call, _ *api.IdentityStatusRequest) (*api.IdentityStatusReply, error) {
 	v, err := s.Fresh(ctx)
 	if err != nil {
@@ -55,6 +56,7 @@ func IdentityStatus(ctx context.Context, s *core.Call, _ *api.IdentityStatusRequ
 		r.StepEarliestNs, r.StepLatestNs = earliest.UnixNano(), latest.UnixNano()
 	}
 	r.Services = serviceIdentities(s, v, time.Now())
+	r.CompanyCa, r.CompanyServices = shownCompanyCA(v), cluster.CompanyServices(v)
 	return r, nil
 }
 
@@ -87,6 +89,27 @@ func shownWorkloadCA(v *store.View) *api.WorkloadCA {
 	if r := w.Rotation; r != nil {
 		shown.Rotation = &api.IdentityRotation{StepNs: r.StepNs, OverlapNs: r.OverlapNs,
 			Compromised: r.Compromised, Slowed: r.Slowed, KeyKnown: r.KeyKnown}
+	}
+	return shown
+}
+
+// shownCompanyCA returns the company CA without its keys, or nil. An operator who is limited to
+// zones gets what a deployer needs: the chains, their limits and times, and the revocation lists.
+// The request is an admin's business, and an exposure tells of managers.
+func shownCompanyCA(v *store.View) *api.CompanyCA {
+	company := lookup.Redact(store.Wrap(v.Cluster())).GetCluster().GetCompanyCa()
+	if company == nil || v.SeesAllZones() {
+		return company
+	}
+	shown := &api.CompanyCA{}
+	for _, i := range company.Issuers {
+		if i.Active() || len(i.Crl) > 0 {
+			shown.Issuers = append(shown.Issuers, &api.CompanyIssuer{Serial: i.Serial, SignedBy: i.SignedBy, NotAfterNs: i.NotAfterNs,
+				SignsFromNs: i.SignsFromNs, Crl: i.Crl, Chain: i.Chain, ChainNotAfterNs: i.ChainNotAfterNs, Limits: i.Limits})
+		}
+	}
+	if len(shown.Issuers) == 0 {
+		return nil
 	}
 	return shown
 }

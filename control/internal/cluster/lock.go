@@ -29,6 +29,9 @@ func UpdateCluster(ctx context.Context, s *core.Call, r *api.UpdateClusterReques
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a certificate lifetime of %s is out of range", ttl),
 			fmt.Sprintf("give one from %s to %s", warden.LeafTTLMin, warden.LeafTTLMax))
 	}
+	if r.CompanyCa != nil {
+		return changeCompanyCA(ctx, s, r)
+	}
 	if r.ReleaseBrake {
 		return releaseBrake(ctx, s, r)
 	}

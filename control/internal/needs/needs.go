@@ -47,6 +47,7 @@ var (
 	OnManagers  = Feature{warden.DeployOnManagersVersion, "deployers can be allowed on managers when all managers are upgraded"}
 	IPv6        = Feature{warden.IPv6Version, "a zone can allow IPv6 when all managers are upgraded"}
 	ClusterFile = Feature{warden.ClusterFileVersion, "the cluster's file can be applied when all managers are upgraded"}
+	CompanyCA   = Feature{warden.CompanyCAVersion, "a company CA becomes available when all managers are upgraded"}
 )
 
 // Refusal returns an error that says why the feature is unavailable, with a hint to upgrade all

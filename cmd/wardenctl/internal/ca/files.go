@@ -106,14 +106,22 @@ func (k *KeyFiles) readKey(ctx context.Context, path string) (crypto.Signer, err
 }
 
 // readCertificates returns the certificates of all files, each once.
-func readCertificates(paths ...string) (all []*x509.Certificate, err error) {
+func readCertificates(paths ...string) ([]*x509.Certificate, error) {
+	return readCertificatesWith(ui.ReadFile, paths)
+}
+
+// readCertificatesWith is like readCertificates, but gets the content of each file from read.
+func readCertificatesWith(read func(op, path string, limit int) ([]byte, error), paths []string) (all []*x509.Certificate, err error) {
 	for _, path := range paths {
-		data, err := ui.ReadFile("reading certificates", path, pemfile.BytesMax)
+		data, err := read("reading certificates", path, pemfile.BytesMax)
 		if err != nil {
 			return nil, err
 		}
 		certs, err := pemfile.Certificates(data)
 		if clear(data); err != nil { // a key may be in the same file
+			if path == "-" {
+				path = "standard input"
+			}
 			return nil, warden.Wrap(path, err)
 		}
 		all = append(all, slices.DeleteFunc(certs, func(c *x509.Certificate) bool { return slices.ContainsFunc(all, c.Equal) })...)

@@ -25,7 +25,7 @@ func IdentityCommand(c *cli.Run) *cobra.Command {
 	return opt.Group("identity", "Manage the CA that signs the identities of tasks",
 		"  wardenctl identity status\n  wardenctl identity bundle > bundle.pem",
 		identityStatusCommand(c), identityBundleCommand(c), identityPublishCommand(c), identityRotateCommand(c), identityIssueCommand(c),
-		identityRestartCommand(c), identityVouchCommand(c))
+		identityRestartCommand(c), identityVouchCommand(c), companyCommand(c))
 }
 
 // identityStatus returns the state of the workload CA. Errors: CodeUnsupported until all managers
@@ -65,12 +65,17 @@ that have a certificate from "wardenctl identity issue".`,
 	return cmd
 }
 
-func writeIdentityStatus(out io.Writer, st *api.IdentityStatusReply, now time.Time) error {
-	line := func(head, text string) {
+// headedLines returns a function that prints a text behind its heading, unless the text is empty.
+func headedLines(out io.Writer) func(head, text string) {
+	return func(head, text string) {
 		if text != "" {
 			fmt.Fprintf(out, "%-16s%s\n", head+":", ui.Clean(text))
 		}
 	}
+}
+
+func writeIdentityStatus(out io.Writer, st *api.IdentityStatusReply, now time.Time) error {
+	line := headedLines(out)
 	authority := func(head string, der []byte) {
 		if len(der) > 0 {
 			line(head, fmt.Sprintf("sha256:%x, valid until %s", sha256.Sum256(der), ui.Moment(clusterhealth.NotAfter(der))))
@@ -78,6 +83,7 @@ func writeIdentityStatus(out io.Writer, st *api.IdentityStatusReply, now time.Ti
 	}
 	line("Trust domain", st.GetTrustDomain())
 	line("SVID lifetime", time.Duration(st.GetTtlNs()).String())
+	line("Company CA", companySummary(st.GetCompanyCa(), now))
 	w := st.GetCa()
 	if w == nil {
 		line("Signing CA", "none yet; the first service with --identity creates one, and so does `wardenctl identity rotate`")
@@ -198,6 +204,6 @@ func identityView(st *api.IdentityStatusReply, now time.Time) dockerview.Object 
 		{"TrustDomain", st.GetTrustDomain()}, {"TTL", st.GetTtlNs()}, {"Sequence", w.GetSequence()},
 		{"SigningCA", authority(w.GetCert())}, {"NextCA", authority(w.GetNextCert())}, {"OldCAs", old}, {"Rotation", rotation},
 		{"Tasks", st.GetTasks()}, {"Expires", dockerview.Stamp(st.GetExpiresNs())}, {"LateNodes", late}, {"OutsideHosts", hosts},
-		{"Issuer", st.GetIssuer()}, {"Services", services},
+		{"Issuer", st.GetIssuer()}, {"Services", services}, {"CompanyCA", companyView(st, now)},
 	}
 }
