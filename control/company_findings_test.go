@@ -54,7 +54,8 @@ func TestFindingsOnTheExpiryOfACompanyCA(t *testing.T) {
 		i.Chain, i.NotAfterNs = nil, now.Add(spans[0].left).UnixNano()
 		i.ChainNotAfterNs = i.NotAfterNs
 		for _, s := range spans {
-			cert := companytest.New(t, now, func(_, c *x509.Certificate) { c.NotBefore, c.NotAfter = now.Add(s.left-s.life), now.Add(s.left) }).Issuing
+			setTimes := func(_, c *x509.Certificate) { c.NotBefore, c.NotAfter = now.Add(s.left-s.life), now.Add(s.left) }
+			cert := companytest.New(t, now, setTimes).Issuing
 			i.Chain, i.ChainNotAfterNs = append(i.Chain, cert.Raw), min(i.ChainNotAfterNs, cert.NotAfter.UnixNano())
 		}
 		return i
