@@ -26,7 +26,7 @@ func TestRemediesParse(t *testing.T) {
 			words := strings.Fields(os.Expand(r.Command, func(name string) string { return cmp.Or(examples[name], "example") }))
 			root, hasRun := newRoot(cli.New(nil, io.Discard, io.Discard)), false
 			cmd, rest, err := root.Find(words[1:])
-			if err != nil || words[0] != root.Name() || cmd.HasSubCommands() && (len(rest) == 0 || !strings.HasPrefix(rest[0], "-")) {
+			if err != nil || words[0] != root.Name() || namesOnlyAGroup(cmd, rest) {
 				t.Errorf("%s: %q names no command: %v", k.Code, r.Command, err)
 				continue
 			}
@@ -38,4 +38,14 @@ func TestRemediesParse(t *testing.T) {
 			}
 		}
 	}
+}
+
+// namesOnlyAGroup reports whether cmd has subcommands, and does nothing itself with the arguments.
+// A group that has flags of its own also has an action.
+func namesOnlyAGroup(cmd *cobra.Command, args []string) bool {
+	acts := cmd.HasAvailableLocalFlags()
+	if len(args) > 0 {
+		acts = strings.HasPrefix(args[0], "-")
+	}
+	return cmd.HasSubCommands() && !acts
 }
