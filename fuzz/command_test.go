@@ -150,6 +150,17 @@ var commands = sync.OnceValue(func() [][]byte {
 			Login: &api.OIDCLogin{Binding: "corp:sub=7", Subject: "7", TokenHash: commandHash(12)}}}}})
 	left.Meta.Version = 6
 	add(system, []*api.Operation{store.Delete(left)})
+	certified := api.Clone(federated)
+	certified.CompanyCa = &api.CompanyCA{Issuers: []*api.CompanyIssuer{storetest.CompanyIssuer("0A", 1e9)}}
+	certified.CompanyCa.Request = storetest.CompanyRequest()
+	managers := api.Clone(token)
+	managers.Id, managers.Role = "000000000005", api.Role_ROLE_MANAGER
+	second := storetest.Node("m", managers)
+	second.Id, second.KeyHash, second.JoinKeyHash = commandID(13), commandHash(13), commandHash(13)
+	second.Description, second.Meta = &api.NodeDescription{Os: "linux"}, &api.Meta{Version: 1}
+	add(system, []*api.Operation{store.Put(certified, 3), store.Put(managers, 0)})
+	add(system, storetest.Join(second))
+	add(system, []*api.Operation{store.Put(&api.Tombstone{Id: second.Id, Role: second.Role}, 0), store.Delete(second)})
 	return out
 })
 

@@ -14,7 +14,8 @@ func TestManualNamesEveryField(t *testing.T) {
 		t.Fatal(err)
 	}
 	var fields [][][]byte
-	for _, name := range []string{"audit_fields.go", "internal/describe/facts.go", "internal/describe/record.go", "internal/describe/oidc.go"} {
+	for _, name := range []string{"audit_fields.go", "internal/describe/facts.go", "internal/describe/record.go",
+		"internal/describe/oidc.go", "internal/describe/company_ca.go"} {
 		source, err := os.ReadFile(name)
 		added := regexp.MustCompile(`\bf\.\w+\("(\w+)",`).FindAllSubmatch(source, -1)
 		if len(added) == 0 {

@@ -98,6 +98,9 @@ func (x *tx) describe(k Key, old, next Record) *api.AuditObject {
 		if c := as[*api.Cluster](next); c.GetApplyVersion() >= warden.IdentityVersion {
 			f.Issued(as[*api.Cluster](old).GetWorkloadCa(), c.GetWorkloadCa())
 		}
+		if c := as[*api.Cluster](next); c.GetApplyVersion() >= warden.CompanyCAVersion {
+			f.CompanyChanges(as[*api.Cluster](old).GetCompanyCa(), c.GetCompanyCa())
+		}
 		f.Logins(as[*api.Operator](old), as[*api.Operator](next))
 		if k.Kind == api.Kind_KIND_OPERATOR && x.version() >= warden.AuditDetailsVersion {
 			f.Job(x.cmd)

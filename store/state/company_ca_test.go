@@ -1,6 +1,9 @@
 package state_test
 
 import (
+	"crypto/ed25519"
+	"crypto/sha256"
+	"crypto/x509"
 	"fmt"
 	"slices"
 	"strings"
@@ -164,7 +167,8 @@ func TestCompanyExposureNeverDecreases(t *testing.T) {
 	w.installCompanyCA("01", 0)
 	w.ok(removalOf(w.furtherManager("m2"), true)...)
 	exposed := w.now
-	if r := w.apply(w.changeCompanyCA(func(c *api.CompanyCA) { c.Issuers[0].Exposure = removedCA })); !strings.Contains(r.Text, "cannot lose") {
+	lower := w.changeCompanyCA(func(c *api.CompanyCA) { c.Issuers[0].Exposure = removedCA })
+	if r := w.apply(lower); !strings.Contains(r.Text, "cannot lose") {
 		t.Errorf("lowering the exposure = %q, want a refusal", r.Text)
 	}
 	w.ok(w.changeCompanyCA(func(c *api.CompanyCA) { c.Issuers[0].ExposedNs = w.now }))
@@ -192,4 +196,53 @@ func TestResetTimeKeepsTheSigningCompanyCA(t *testing.T) {
 			t.Errorf("%s after the reset, CA %s signs, want %s", after, got, want)
 		}
 	}
+}
+
+// wantCompanyFacts compares the fields about the company CA in the records of the last command.
+func (w *world) wantCompanyFacts(want ...string) {
+	w.t.Helper()
+	var got []string
+	for _, r := range audited(w.t, w.s) {
+		for _, o := range r.Objects {
+			for _, f := range o.Fields {
+				if name, found := strings.CutPrefix(f.Name, "company_"); found {
+					got = append(got, name+"="+strings.Join(f.Values, ","))
+				}
+			}
+		}
+	}
+	if !slices.Equal(got, want) {
+		w.t.Fatalf("the record has %q, want %q", got, want)
+	}
+}
+
+func TestAuditRecordsOfTheCompanyCA(t *testing.T) {
+	w := newWorld(t)
+	m2 := w.furtherManager("m2")
+	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	request := storetest.CompanyRequest()
+	request.Limits.ClientAuth = true
+	request.Csr, _ = x509.CreateCertificateRequest(nil, &x509.CertificateRequest{}, key)
+	spki, _ := x509.MarshalPKIXPublicKey(key.Public())
+	keyHash := fmt.Sprintf("%x", sha256.Sum256(spki))
+	w.ok(w.changeCompanyCA(func(c *api.CompanyCA) { c.Request = request }))
+	w.wantCompanyFacts("request_key_hash="+keyHash, "request_domains=shop.example.org", "request_client_auth=true")
+
+	issuer := storetest.CompanyIssuer("0A", time.Date(2040, 1, 2, 3, 4, 5, 0, time.UTC).UnixNano())
+	const text = "0A 2041-01-02T03:04:05Z Example Issuing CA"
+	w.ok(w.changeCompanyCA(func(c *api.CompanyCA) { c.Request, c.Issuers = nil, []*api.CompanyIssuer{issuer} }))
+	w.wantCompanyFacts("ended_key_hash="+keyHash, "installed="+text, fmt.Sprintf("cert=%x", sha256.Sum256(issuer.Chain[0])),
+		"signs_from=2040-01-02T03:04:05Z", "domains=shop.example.org")
+	w.ok(put(w.s.View().Cluster(), func(c *api.Cluster) { c.KeysetGeneration++ }))
+	w.wantCompanyFacts()
+
+	w.ok(removalOf(m2, false)...)
+	w.wantCompanyFacts("exposed=" + text)
+	w.ok(put(w.s.View().Tombstone(m2.Id), func(t *api.Tombstone) { t.Compromised = true }))
+	w.wantCompanyFacts("stolen=" + text)
+	retired := &api.CompanyIssuer{Serial: issuer.Serial, SignedBy: issuer.SignedBy, NotAfterNs: issuer.NotAfterNs, Exposure: stolenCA}
+	w.ok(w.changeCompanyCA(func(c *api.CompanyCA) { c.Issuers[0] = retired }))
+	w.wantCompanyFacts("stopped=" + text)
+	w.ok(w.changeCompanyCA(func(c *api.CompanyCA) { c.Issuers = nil }))
+	w.wantCompanyFacts("forgotten=" + text)
 }

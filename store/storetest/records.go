@@ -35,7 +35,7 @@ func Cluster(id string) *api.Cluster {
 // CompanyIssuer returns a company CA that signs from the time now on, for a year. Its certificate
 // and key are stand-ins.
 func CompanyIssuer(serial string, now int64) *api.CompanyIssuer {
-	end := time.Unix(0, now).AddDate(1, 0, 0).Truncate(time.Second).UnixNano()
+	end := time.Unix(0, now).UTC().AddDate(1, 0, 0).Truncate(time.Second).UnixNano()
 	return &api.CompanyIssuer{Serial: serial, SignedBy: "Example Issuing CA", NotAfterNs: end, SignsFromNs: now, Crl: []byte("list"),
 		SealedKey: []byte("sealed"), Chain: [][]byte{[]byte("certificate")}, ChainNotAfterNs: end,
 		Limits: CompanyRequest().Limits, Requested: CompanyRequest().Limits}
