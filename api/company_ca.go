@@ -41,13 +41,6 @@ func (c *CompanyCA) Find(issuer *CompanyIssuer) *CompanyIssuer {
 // for a copy of the record from which the keys were removed.
 func (i *CompanyIssuer) Active() bool { return len(i.GetChain()) > 0 }
 
-// KnownTo reports whether the host of the removed node may have the CA's key. The removal of a
-// manager exposes every CA and drops the request, so a CA that was exposed later has a newer key.
-func (i *CompanyIssuer) KnownTo(t *Tombstone) bool {
-	isExposed := i.GetExposure() != CompanyExposure_COMPANY_EXPOSURE_NONE
-	return t.GetWasManager() && isExposed && i.GetExposedNs() <= t.GetRemovedNs()
-}
-
 // Text describes the limits for people, such as "example.org except hr.example.org". l may be nil.
 func (l *CompanyLimits) Text() string {
 	text := strings.Join(l.GetDomains(), ", ")

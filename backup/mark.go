@@ -23,6 +23,9 @@ func markOf(v *store.View) string {
 	c, sum := v.Cluster(), sha256.New()
 	fmt.Fprintln(sum, c.RootCert, c.IssuingCert, c.GetRootRotation().UnderWay(), c.AuditEpoch, c.BackupKeyIDs(), len(v.Tombstones()))
 	writeSettings(sum, c.Id, &api.Cluster{OidcIssuers: c.OidcIssuers, DefaultQuotas: c.DefaultQuotas})
+	for _, issuer := range c.CompanyCa.GetIssuers() {
+		fmt.Fprintln(sum, issuer.Serial, issuer.NotAfterNs, issuer.Active())
+	}
 	for _, t := range v.Tombstones() {
 		if t.Compromised {
 			fmt.Fprintln(sum, t.Id)

@@ -182,3 +182,15 @@ func TestIssuersAndDefaultQuotasCauseABackup(t *testing.T) {
 		s.wantBackupAfter(t, func() { storetest.Propose(t, s.Store, store.Put(c, c.Meta.Version)) })
 	}
 }
+
+// A restore of an older backup would bring back a CA that the company has revoked.
+func TestAChangeOfTheCompanyCAsCausesABackup(t *testing.T) {
+	s := newScheduled(t)
+	issuer := storetest.CompanyIssuer("0A", time.Now().UnixNano())
+	stopped := &api.CompanyIssuer{Serial: issuer.Serial, NotAfterNs: issuer.NotAfterNs}
+	for _, issuers := range [][]*api.CompanyIssuer{{issuer}, {stopped}, nil} {
+		c := api.Clone(s.View().Cluster())
+		c.CompanyCa = &api.CompanyCA{Issuers: issuers}
+		s.wantBackupAfter(t, func() { storetest.Propose(t, s.Store, store.Put(c, c.Meta.Version)) })
+	}
+}

@@ -27,6 +27,7 @@ type Later struct {
 	lastNs  int64 // the time of the last record
 	objects map[store.Key]*fate
 	order   []*fate // the values of objects, by their first change
+	company companyHistory
 }
 
 // fate sums up the changes of one object after the backup.
@@ -146,6 +147,9 @@ func (l *Later) add(line []byte) error {
 		f.zones = o.Zones
 		for _, field := range o.Fields {
 			f.take(field)
+			if err := l.company.take(field); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -91,7 +91,7 @@ func Prepare(ctx context.Context, in Input) (*store.Seed, Report, error) {
 	}
 	for _, step := range []func() error{r.raiseVersion, r.revokeTokens, r.suspendNodes, r.repeatThefts, r.markNewcomers,
 		r.stopUnstarted, r.takeFingerprints, r.repeatRemovals, r.repeatExposures, r.repeatIssuerRemovals, r.lockOperatorsOut,
-		r.requestRounds, func() error { return r.takeOver(ctx) }} {
+		r.requestRounds, r.exposeCompanyCA, func() error { return r.takeOver(ctx) }} {
 		if err := step(); err != nil {
 			return nil, Report{}, err
 		}

@@ -57,6 +57,10 @@ func writeVerified(w io.Writer, f *backupfile.File, root string) error {
 	line("Cluster", "%s", c.Id)
 	line("Root", "sha256:%x", sha256.Sum256(c.RootCert))
 	line("Root key", "%s", rootKeyPlace(c))
+	if newest := c.CompanyCa.Newest(); newest != nil {
+		line("Company CA", "serial %s, valid until %s; its key is in the backup",
+			newest.Serial, warden.FormatTime(time.Unix(0, newest.NotAfterNs)))
+	}
 	line("Made", "%s by %s (%s)", warden.FormatTime(time.Unix(0, f.Manifest.TimeNs)), v.Node(f.Manifest.NodeId).GetHostname(), f.Manifest.NodeId)
 	line("Last change", "%s, index %d", warden.FormatTime(time.Unix(0, v.Time())), v.Index())
 	line("Backup keys", "%s", strings.Join(c.BackupKeyIDs(), ", "))
