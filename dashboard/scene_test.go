@@ -202,6 +202,28 @@ func TestTheStepForALoginNamesItsZones(t *testing.T) {
 	}
 }
 
+func TestTheftOfTheCompanyCA(t *testing.T) {
+	s := &scene{now: time.Now(), records: records{cluster: &api.Cluster{}}}
+	manager, identified, plain := &api.Node{WasManager: true}, &api.Node{HadIdentity: true}, &api.Node{}
+	if got := text(s.theftOf(manager)) + text(s.theftOf(identified)); strings.Contains(got, "ompany") {
+		t.Errorf("theftOf without a company CA = %s, want no word of it", got)
+	}
+	expired := &api.CompanyIssuer{Serial: "0A", NotAfterNs: 1}
+	s.cluster.CompanyCa = &api.CompanyCA{Issuers: []*api.CompanyIssuer{expired, storetest.CompanyIssuer("0B", s.now.UnixNano())}}
+	for n, wants := range map[*api.Node][]string{
+		manager:    {"identity company csr", "identity company revoked 0B", "Example Issuing CA", "!0A"},
+		identified: {"Company certificates of its tasks stay valid", "!0B"},
+		plain:      {"!ompany"},
+	} {
+		for _, want := range wants {
+			got := text(s.theftOf(n))
+			if part, lacks := strings.CutPrefix(want, "!"); strings.Contains(got, part) == lacks {
+				t.Errorf("theftOf(%v) = %s, want %q", n, got, want)
+			}
+		}
+	}
+}
+
 func TestTheftOfIdentitiesAndGeneratedSecrets(t *testing.T) {
 	n, secret := worker("a", "default"), storetest.Secret("key")
 	secret.Recipe = &api.SecretRecipe{}

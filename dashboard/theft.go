@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"warden"
 	"warden/api"
 	"warden/clusterhealth"
 	"warden/policy"
@@ -55,6 +56,7 @@ func (s *scene) theftOf(n *api.Node) theft {
 	if s.cluster.GetWorkloadCa() != nil && (t.Everything || n.GetHadIdentity()) {
 		t.Steps = append(t.Steps, s.step("After the removal, replace the tasks that may still trust the old workload CA", "identity restart"))
 	}
+	s.addCompanyCA(&t, n)
 	for _, seen := range s.seenBy(n) { // The removal rotates neither of these kinds.
 		switch st := s.rotation(seen.Secret); {
 		case seen.Secret.GetLogin() != nil:
@@ -65,6 +67,35 @@ func (s *scene) theftOf(n *api.Node) theft {
 		}
 	}
 	return t
+}
+
+// addCompanyCA adds what a thief can do towards the company's clients. The scene of an operator who
+// is limited to zones has no company CA.
+func (s *scene) addCompanyCA(t *theft, n *api.Node) {
+	const shown = 3
+	company := s.cluster.GetCompanyCa()
+	valid := company.Unexpired(s.now.UnixNano())
+	if len(valid) == 0 {
+		return
+	}
+	if !t.Everything {
+		if n.GetHadIdentity() {
+			t.Summary += " Company certificates of its tasks stay valid for up to " + warden.FormatSpan(s.cluster.SVIDLifetime(nil)) +
+				" after the removal. A new workload CA does not withdraw them; only the company's revocation of the company CA does."
+		}
+		return
+	}
+	t.Summary += " With the key of a company CA, the thief can pass as any name of its domains until the company revokes that CA."
+	if company.Newest() != nil {
+		t.Steps = append(t.Steps, s.step("After the removal, request a new company CA, and install it", "identity company csr"))
+	}
+	for _, issuer := range valid[:min(len(valid), shown)] {
+		text := "Let the company revoke " + issuer.Text() + ", and say so"
+		t.Steps = append(t.Steps, s.step(text, "identity company revoked %s", issuer.Serial))
+	}
+	if len(valid) > shown {
+		t.Steps = append(t.Steps, s.step("Do the same for the earlier company CAs", "identity company"))
+	}
 }
 
 func (s *scene) removeStolen(n *api.Node, text string) step {

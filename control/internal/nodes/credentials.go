@@ -24,7 +24,7 @@ func (c *credentials) add(name, state string) {
 
 // hostCredentials lists the credentials of an evicted host, and says what has become of each. seen
 // are the secret versions that the host had. seesTokens says whether v has the zone's tokens. Pure.
-func hostCredentials(v *store.View, e *eviction, seen []*api.Exposure, seesTokens bool) []*api.HostCredential {
+func hostCredentials(v *store.View, e *eviction, seen []*api.Exposure, seesTokens bool, now time.Time) []*api.HostCredential {
 	var c credentials
 	c.add("node key and certificate", "refused by the cluster. Programs outside the cluster need a new list from `wardenctl swarm ca crl`")
 	c.add("tunnel key", "refused by each node that has heard of the removal")
@@ -50,6 +50,7 @@ func hostCredentials(v *store.View, e *eviction, seen []*api.Exposure, seesToken
 		c.addTaskData(e)
 		c.addTokens(v.Cluster(), e)
 	}
+	c.addCompany(v, e.tombstone, now)
 	c.add("files of the host", "unknown to the cluster, and still valid: "+hostFiles(e.knew))
 	return c
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"warden"
 	"warden/api"
@@ -17,7 +18,8 @@ func TestReportOfAnEndedToken(t *testing.T) {
 	joiner.TokenId = "0123456789ab"
 	v := storetest.New(t, store.Wrap(storetest.Cluster(warden.NewID())), store.Wrap(joiner)).View()
 	stolen := &api.Node{Zone: "pci", TokenId: joiner.TokenId}
-	got := fmt.Sprint(hostCredentials(v, &eviction{node: stolen, tombstone: &api.Tombstone{}}, nil, true), checkJoiners(v, stolen))
+	e := &eviction{node: stolen, tombstone: &api.Tombstone{}}
+	got := fmt.Sprint(hostCredentials(v, e, nil, true, time.Now()), checkJoiners(v, stolen))
 	for _, want := range []string{"none of zone pci was still valid", "the thief may have added a node"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("the report = %s, want %q in it", got, want)

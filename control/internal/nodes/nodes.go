@@ -252,7 +252,7 @@ func RemoveNode(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*a
 	if err != nil {
 		return nil, err
 	}
-	t := e.tombstone
+	t, now := e.tombstone, time.Now()
 	seesTokens := s.Seen().SeesAllZones() || s.Holds(policy.Maintain, t.Zone)
 	reply := &api.RemoveNodeReply{Id: t.Id, Hostname: t.Hostname, Role: t.Role, Index: e.index}
 	if len(e.volumes) > 0 {
@@ -283,6 +283,7 @@ func RemoveNode(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*a
 		}
 		had := s.Seen().ManagerKeys(t)
 		reply.Todo = append(reply.Todo, earlierKeysTodo(s.Seen().Cluster(), had)...)
+		reply.Todo = append(reply.Todo, companyTodo(s.Seen().Cluster().GetCompanyCa(), t, now)...)
 		listManagersSecrets(reply, s.Seen(), t)
 		reply.Todo = slices.Concat(reply.Todo, changeLogins(reply.Exposures), exportAgain(s.Seen()))
 		if r.Compromised {
@@ -325,9 +326,9 @@ func RemoveNode(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*a
 				"and then rotate every secret of the zone: the node had the zone key")
 		}
 	}
-	reply.Credentials = hostCredentials(s.Seen(), e, reply.Exposures, seesTokens)
-	reply.FirstSteps = firstSteps(s.Seen(), e, r.Compromised)
-	reply.LaterSteps = laterSteps(s.Seen(), e, r.Compromised, time.Now())
+	reply.Credentials = hostCredentials(s.Seen(), e, reply.Exposures, seesTokens, now)
+	reply.FirstSteps = firstSteps(s.Seen(), e, r.Compromised, now)
+	reply.LaterSteps = laterSteps(s.Seen(), e, r.Compromised, now)
 	return reply, nil
 }
 

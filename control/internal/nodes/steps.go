@@ -21,7 +21,7 @@ import (
 const stepNames = 3
 
 // firstSteps returns the steps that come before new values for the secrets. Pure.
-func firstSteps(v *store.View, e *eviction, compromised bool) (steps []string) {
+func firstSteps(v *store.View, e *eviction, compromised bool, now time.Time) (steps []string) {
 	if v.Held() {
 		steps = append(steps, "Run `wardenctl swarm resume`, or the other nodes do not hear of this.")
 	}
@@ -45,7 +45,8 @@ func firstSteps(v *store.View, e *eviction, compromised bool) (steps []string) {
 		steps = append(steps, "Bring back the data of "+namelist.Plural(len(e.losses), "service", "services")+
 			" with a volume there. See the full report.")
 	}
-	return append(steps, keySteps(v.Cluster(), v.ManagerKeys(e.tombstone), e, compromised)...)
+	steps = append(steps, keySteps(v.Cluster(), v.ManagerKeys(e.tombstone), e, compromised)...)
+	return append(steps, companySteps(v.Cluster().GetCompanyCa(), e.tombstone, now)...)
 }
 
 // keySteps returns the steps for those keys of a manager that only an operator can replace.
@@ -105,6 +106,9 @@ func laterSteps(v *store.View, e *eviction, compromised bool, now time.Time) (st
 	}
 	if Slowed(v.Cluster().GetWorkloadCa(), e.tombstone) {
 		steps = append(steps, "Ask an admin to run `wardenctl identity rotate --compromised`.")
+	}
+	if end := companyLeavesEnd(v, e.tombstone); end.After(now) {
+		steps = append(steps, "Its company certificates work until "+warden.FormatTime(end)+", unless the company revokes the CA.")
 	}
 	if len(e.revoked) > 0 {
 		steps = append(steps, "Give new tokens to hosts that are still to join.")
