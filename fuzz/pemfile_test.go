@@ -7,6 +7,7 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/x509"
+	"encoding/base64"
 	"encoding/pem"
 	"slices"
 	"testing"
@@ -34,8 +35,25 @@ func FuzzPEMFile(f *testing.F) {
 	encrypted := func(kdf pkcs8.KDFOpts) []byte {
 		return der(pkcs8.MarshalPrivateKey(key, passphrase, &pkcs8.Opts{Cipher: pkcs8.AES128CBC, KDFOpts: kdf}))
 	}
+	cert := der(x509.CreateCertificate(rand.Reader, &x509.Certificate{}, &x509.Certificate{}, key.Public(), key))
+	// bundle returns the certificate in PKCS #7. value encodes a tag with its content.
+	bundle := func(value func(tag byte, content ...[]byte) []byte) []byte {
+		const signedData = "\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07\x02"
+		return value(0x30, []byte(signedData), value(0xa0, value(0x30, []byte{2, 1, 1}, value(0x31), value(0x30), value(0xa0, cert), value(0x31))))
+	}
+	definite := func(tag byte, content ...[]byte) []byte {
+		body := slices.Concat(content...)
+		return slices.Concat([]byte{tag, 0x82, byte(len(body) >> 8), byte(len(body))}, body)
+	}
+	indefinite := func(tag byte, content ...[]byte) []byte {
+		return slices.Concat([]byte{tag, 0x80}, slices.Concat(content...), []byte{0, 0})
+	}
+	f.Add(base64.StdEncoding.AppendEncode(nil, bundle(definite)))
+	f.Add(bytes.Repeat([]byte{0x30, 0x80}, 100))
 	for _, b := range []*pem.Block{
-		{Type: "CERTIFICATE", Bytes: der(x509.CreateCertificate(rand.Reader, &x509.Certificate{}, &x509.Certificate{}, key.Public(), key))},
+		{Type: "CERTIFICATE", Bytes: cert},
+		{Type: "CERTIFICATE", Bytes: bundle(definite)},
+		{Type: "PKCS7", Bytes: bundle(indefinite)},
 		{Type: "CERTIFICATE REQUEST", Bytes: der(x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key))},
 		{Type: "PRIVATE KEY", Bytes: der(x509.MarshalPKCS8PrivateKey(key))},
 		{Type: "EC PRIVATE KEY", Bytes: der(x509.MarshalECPrivateKey(key))},

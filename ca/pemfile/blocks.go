@@ -2,7 +2,6 @@ package pemfile
 
 import (
 	"bytes"
-	"encoding/asn1"
 	"encoding/base64"
 	"fmt"
 	"strings"
@@ -29,7 +28,8 @@ func (b block) String() string {
 	return fmt.Sprintf("the %s at line %d", kinds[b.label], b.line)
 }
 
-// find returns the file's blocks of the wanted kind. It fails if there is none.
+// find returns the file's blocks of the wanted kind. It fails if there is none. A PKCS #7 bundle
+// counts as a certificate.
 func find(data []byte, want kind) ([]block, error) {
 	blocks, err := split(data)
 	if err != nil {
@@ -38,7 +38,7 @@ func find(data []byte, want kind) ([]block, error) {
 	var found []block
 	var other kind
 	for _, b := range blocks {
-		if k := kinds[b.label]; k == want {
+		if k := kinds[b.label]; k == want || (k == pkcs7 && want == certificate) {
 			found = append(found, b)
 		} else {
 			clear(b.der)
@@ -78,7 +78,7 @@ func split(data []byte) ([]block, error) {
 	if bytes.HasPrefix(data, []byte("\x30\x80\x02\x01\x03")) {
 		return []block{{label: "PKCS12"}}, nil
 	}
-	if labelOf(data) != "" || bytes.HasPrefix(data, []byte("\x30\x81")) || bytes.HasPrefix(data, []byte("\x30\x82")) {
+	if isBinary(data) {
 		return splitDER(data)
 	}
 	text := ascii(data)
@@ -89,19 +89,35 @@ func split(data []byte) ([]block, error) {
 	if cutMarker().Match(bytes.TrimSpace(text)) {
 		return nil, fail(warden.CodeInvalid, hintCopy, "the file is cut off: it ends inside a BEGIN line")
 	}
-	return splitPEM(text), nil
+	if blocks := splitPEM(text); len(blocks) > 0 {
+		return blocks, nil
+	}
+	// An EST server (RFC 7030) answers in base64 without BEGIN and END lines.
+	var bare block
+	bare.decode(text)
+	defer clear(bare.der)
+	if bare.damage == "" && isBinary(bare.der) {
+		return splitDER(bare.der)
+	}
+	return nil, nil
+}
+
+// isBinary reports whether data begins like DER or BER, even if it is cut off.
+func isBinary(data []byte) bool {
+	isLongSequence := len(data) >= 2 && data[0] == tagSequence && data[1] >= 0x80 && data[1] <= 0x83
+	return isLongSequence || labelOf(data) != ""
 }
 
 func splitDER(data []byte) (blocks []block, err error) {
 	for len(bytes.TrimLeft(data, "\x00\t\r\n ")) > 0 {
-		var value asn1.RawValue
-		data, err = asn1.Unmarshal(data, &value)
-		label := labelOf(value.FullBytes)
-		if err != nil || label == "" {
+		value, ok := readBER(data, 0)
+		label := labelOf(value.full)
+		if !ok || label == "" {
 			wipe(blocks)
 			return nil, fail(warden.CodeInvalid, hintCopy, "the DER data in the file is cut off or damaged")
 		}
-		blocks = append(blocks, block{label: label, der: bytes.Clone(value.FullBytes)})
+		blocks = append(blocks, block{label: label, der: bytes.Clone(value.full)})
+		data = data[len(value.full):]
 	}
 	return blocks, nil
 }
@@ -133,8 +149,8 @@ func ascii(data []byte) []byte {
 var (
 	// marker matches a BEGIN or END line even if it has dashes on only one side, so that a block
 	// with a damaged line is not mistaken for a comment.
-	marker    = lazy.Regexp(`\b(BEGIN|END)[ \t]+([A-Z0-9 \t]+)-|-(BEGIN|END)[ \t]+([A-Z0-9 \t]+)`)
-	cutMarker = lazy.Regexp(`-----(B|BE|BEG|BEGI|BEGIN[A-Z0-9 ]*)$`)
+	marker    = lazy.Regexp(`\b(BEGIN|END)[ \t]+([A-Z0-9# \t]+)-|-(BEGIN|END)[ \t]+([A-Z0-9# \t]+)`)
+	cutMarker = lazy.Regexp(`-----(B|BE|BEG|BEGI|BEGIN[A-Z0-9# ]*)$`)
 	headers   = lazy.Regexp(`^\s*Proc-Type:\s*4,\s*ENCRYPTED\s+DEK-Info:\s*(\S+)`)
 )
 

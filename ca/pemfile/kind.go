@@ -26,6 +26,7 @@ const (
 
 const (
 	labelCertificate = "CERTIFICATE"
+	labelPKCS7       = "PKCS7"
 	labelPKCS8       = "PRIVATE KEY"
 	labelPKCS1       = "RSA PRIVATE KEY"
 	labelSEC1        = "EC PRIVATE KEY"
@@ -38,12 +39,16 @@ var kinds = map[string]kind{
 	labelPKCS8: privateKey, labelPKCS1: privateKey, labelSEC1: privateKey, labelEncrypted: privateKey, "DSA PRIVATE KEY": privateKey,
 	"PUBLIC KEY": publicKey, "RSA PUBLIC KEY": publicKey, "OPENSSH PRIVATE KEY": sshKey,
 	"CERTIFICATE REQUEST": request, "NEW CERTIFICATE REQUEST": request,
-	"X509 CRL": revocations, "PKCS7": pkcs7, "CMS": pkcs7, "PKCS12": pkcs12,
+	labelPKCS7: pkcs7, "CMS": pkcs7, "PKCS #7 SIGNED DATA": pkcs7, "CERTIFICATE CHAIN": pkcs7,
+	"X509 CRL": revocations, "PKCS12": pkcs12,
 }
 
 // labelOf guesses the PEM label from the ASN.1 structure of the first DER value. It returns "" if
 // no label fits.
 func labelOf(der []byte) string {
+	if isBundle(der) {
+		return labelPKCS7
+	}
 	var body, field cryptobyte.String
 	if s := cryptobyte.String(der); !s.ReadASN1(&body, asn1.SEQUENCE) {
 		return ""
@@ -79,7 +84,7 @@ func labelOf(der []byte) string {
 	case starts(asn1.INTEGER, asn1.OCTET_STRING):
 		return labelSEC1
 	case starts(asn1.OBJECT_IDENTIFIER, asn1.Tag(0).ContextSpecific().Constructed()):
-		return "PKCS7"
+		return labelPKCS7
 	}
 	return ""
 }
@@ -100,8 +105,6 @@ func wrongKind(got, want kind) error {
 		hint = "make a request from the private key with `openssl req -new -key KEY -subj /CN=host -out host.csr`"
 	case got == pkcs12:
 		hint = "convert it with `openssl pkcs12 -in FILE -out ca.pem`"
-	case got == pkcs7 && want == certificate:
-		hint = "convert it with `openssl pkcs7 -print_certs -in FILE -out ca.pem`; add `-inform DER` for a binary file"
 	case got == request && want == certificate:
 		hint = "have your CA sign the request, and use the certificate that it returns"
 	case got == sshKey && want == privateKey:

@@ -1,9 +1,10 @@
 // Package pemfile reads the certificate and key files that operators bring, and writes the file of
 // an offline root.
 //
-// A file may be PEM, however an editor or a shell has saved it, or DER. A damaged block of the
-// wanted kind is an error and is never skipped. No error quotes a key. The caller checks
-// signatures, key sizes, and whether a key belongs to a certificate.
+// A file may be PEM, however an editor or a shell has saved it, or DER, or DER in base64.
+// Certificates may also be in a PKCS #7 bundle. A damaged block of the wanted kind is an error and
+// is never skipped. No error quotes a key. The caller checks signatures, key sizes, and whether a
+// key belongs to a certificate.
 package pemfile
 
 import (
@@ -21,7 +22,7 @@ const BytesMax = 1 << 20
 // is none, and ignores other blocks. Errors: CodeInvalid, CodeTooLarge. The caller adds the name of
 // the file.
 func Certificates(data []byte) ([]*x509.Certificate, error) {
-	blocks, err := find(data, certificate)
+	blocks, err := findCertificates(data)
 	if err != nil {
 		return nil, err
 	}
@@ -43,6 +44,25 @@ func Certificates(data []byte) ([]*x509.Certificate, error) {
 		if !slices.ContainsFunc(certs, cert.Equal) {
 			certs = append(certs, cert)
 		}
+	}
+	return certs, nil
+}
+
+// findCertificates returns one block for each certificate of a file, also for those in bundles.
+func findCertificates(data []byte) (certs []block, err error) {
+	blocks, err := find(data, certificate)
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range blocks {
+		inside := []block{b}
+		// The web pages of Microsoft's CA give a bundle the label of a certificate.
+		if kinds[b.label] == pkcs7 || isBundle(b.der) {
+			if inside, err = unbundle(b); err != nil {
+				return nil, err
+			}
+		}
+		certs = append(certs, inside...)
 	}
 	return certs, nil
 }

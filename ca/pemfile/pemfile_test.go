@@ -147,9 +147,11 @@ func TestRefusalsNameTheCause(t *testing.T) {
 		crt[:50] + "!" + crt[51:]:             "base64",
 		run("x509 -in crt -outform DER")[:99]: "cut off",
 		run("req -new -key ec -subj /CN=a"):   "CSR",
-		run("req -new -key ec -subj /CN=a -outform DER"):   "CSR",
-		run("crl2pkcs7 -nocrl -certfile crt -outform DER"): "PKCS#7",
-		strings.Repeat(" ", pemfile.BytesMax+1):            "more than",
+		run("req -new -key ec -subj /CN=a -outform DER"):      "CSR",
+		run("crl2pkcs7 -nocrl"):                               "PKCS#7 bundle at line 1 contains no certificate",
+		withoutLine(run("crl2pkcs7 -nocrl -certfile crt"), 2): "PKCS#7 bundle at line 1 is damaged",
+		run("cms -encrypt -in crt -outform DER crt"):                  "has no certificates",
+		strings.Repeat(" ", pemfile.BytesMax+1):               "more than",
 	} {
 		_, err := pemfile.Certificates([]byte(file))
 		refused(t, err, want)
@@ -284,4 +286,50 @@ func TestRequest(t *testing.T) {
 			t.Errorf("Request(%q) = %v, want %q", c.file, err, c.problem)
 		}
 	}
+}
+
+func TestBundles(t *testing.T) {
+	run := openssl(t)
+	run("req -x509 -key ec -subj /CN=b -out other")
+	const both = "crl2pkcs7 -nocrl -certfile crt -certfile other"
+	text, der := run(both), run(both+" -outform DER")
+	// With -stream, openssl writes indefinite lengths, as Bouncy Castle does.
+	const streamed = "cms -sign -stream -nodetach -in crt -signer crt -inkey ec -certfile other -outform "
+	ber := run(streamed + "DER")
+	if !strings.HasPrefix(ber, "\x30\x80") {
+		t.Fatalf("openssl has written %x, want an indefinite length", ber[:2])
+	}
+	bare := withoutLine(strings.TrimSuffix(text, "-----END PKCS7-----\n"), 0)
+	for name, file := range map[string]string{
+		"PEM":              text,
+		"DER":              der,
+		"BER":              ber,
+		"CMS":              run(streamed + "PEM"),
+		"Microsoft":        strings.NewReplacer("PKCS7", "CERTIFICATE", "\n", "\r\n").Replace(text),
+		"NSS":              strings.ReplaceAll(text, "PKCS7", "PKCS #7 SIGNED DATA"),
+		"EST":              bare,
+		"EST in UTF-16":    wide(binary.LittleEndian, "\ufeff"+bare),
+		"with a PEM block": run("x509 -in crt") + run("crl2pkcs7 -nocrl -certfile other"),
+		"with a DER value": ber + run("x509 -in crt -outform DER"),
+	} {
+		certs, err := pemfile.Certificates([]byte(file))
+		var names []string
+		for _, cert := range certs {
+			names = append(names, cert.Subject.CommonName)
+		}
+		if slices.Sort(names); err != nil || !slices.Equal(names, []string{"a", "b"}) {
+			t.Errorf("Certificates(%s) = %q, %v, want a and b", name, names, err)
+		}
+	}
+	for _, whole := range []string{der, ber} {
+		for n := 2; n < len(whole); n++ {
+			if certs, err := pemfile.Certificates([]byte(whole[:n])); err == nil {
+				t.Fatalf("Certificates(%d of %d bytes) = %d certificates, want an error", n, len(whole), len(certs))
+			}
+		}
+	}
+	_, err := pemfile.Certificates(bytes.Repeat([]byte{0x30, 0x80}, pemfile.BytesMax/2))
+	refused(t, err, "damaged")
+	_, err = pemfile.Key([]byte(ber), nil)
+	refused(t, err, "contains a PKCS#7 bundle")
 }
