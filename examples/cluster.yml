@@ -28,6 +28,8 @@ settings:                          # see `wardenctl swarm update --help`
   # default-addr-pool: [10.192.0.0/12]
   # default-addr-pool-mask-length: 24
   # trust-domain: prod.example.org
+  # company-dns: [shop.example.org]       # what `wardenctl identity company csr` asked for the installed CA
+  # company-client-auth: false
 
 zones:                             # see `wardenctl zone create --help`
   default:

@@ -13,6 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/settings"
 	"warden/internal/namelist"
 	"warden/internal/state/quota"
 	"warden/policy"
@@ -48,6 +49,7 @@ func Fetch(ctx context.Context, d *cli.Daemon) (*Setup, error) {
 			"this wardenctl does not know all settings of %s", namelist.Some(newer, 3)),
 			"use the wardenctl of the managers' release; `wardenctl version` shows both")
 	}
+	cluster.CompanyCa = settings.CompanySettings(cluster.CompanyCa)
 	return s, nil
 }
 

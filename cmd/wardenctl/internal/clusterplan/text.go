@@ -99,6 +99,8 @@ func howToSet(c settings.Change) (remarks []string) {
 	switch c.Key {
 	case "autolock", "trust-domain":
 		return []string{only + "correct the file, or run `wardenctl swarm update --" + c.Key + "=" + ui.ShellValue(c.Added[0]) + "`"}
+	case "company-dns", "company-client-auth":
+		return []string{only + "correct the file" + howToGetCompanyCA(c)}
 	case "backup-recipient":
 		if len(c.Added) > 0 {
 			remarks = append(remarks, only+"add each missing key with `wardenctl backup recipient add FILE`")
@@ -117,6 +119,18 @@ func howToSet(c settings.Change) (remarks []string) {
 		remarks = append(remarks, only+"a cluster keeps "+strings.Join(c.Removed, ", ")+" for good, so correct the file")
 	}
 	return remarks
+}
+
+// howToGetCompanyCA continues a remark with the commands that give the cluster the file's company CA.
+func howToGetCompanyCA(c settings.Change) string {
+	if flags := c.CompanyFlags(); len(flags) > 0 {
+		return ", or have the output of " + command(append([]string{"identity", "company", "csr"}, flags...)...) +
+			" signed, and run `wardenctl identity company install FILE...`"
+	}
+	if c.Key == "company-dns" {
+		return ", or run `wardenctl identity company rm`, which takes the company certificates from all tasks"
+	}
+	return ", which names no domain in company-dns"
 }
 
 // howToSign returns the commands that put the changes into the charter of a guarded zone.

@@ -15,6 +15,7 @@ import (
 	"warden/identity"
 	"warden/internal/state/quota"
 	"warden/internal/typed"
+	"warden/taskspec"
 )
 
 // Cluster has the settings of an api.Cluster.
@@ -64,6 +65,11 @@ var Cluster = Table{
 		usual: of(func(c *api.Cluster) string { return identity.TrustDomain(&api.Cluster{Id: c.GetId()}) }),
 		help: "`DOMAIN` of the tasks' SPIFFE IDs, such as prod.example.org; " +
 			"set it before the first service gets an identity"},
+	// See [CompanySettings] for these two fields.
+	{Key: "company-dns", Shape: List, Compared: true, field: "company_ca.request.limits.domains", widens: adds,
+		value: spelled("", parseCompanyDomain).splitBy(commas)},
+	{Key: "company-client-auth", Compared: true, field: "company_ca.request.limits.client_auth", widens: becomes("true"),
+		value: valueOf("", typed.Bool, strconv.FormatBool)},
 }
 
 var strategy = oneOf("spread|binpack|random", api.PlacementStrategy_PLACEMENT_STRATEGY_SPREAD.Number(),
@@ -71,6 +77,16 @@ var strategy = oneOf("spread|binpack|random", api.PlacementStrategy_PLACEMENT_ST
 
 // NewCluster returns a record in which every setting has the default of a new cluster.
 func NewCluster() *api.Cluster { return &api.Cluster{DefaultQuotas: quota.Defaults()} }
+
+// CompanySettings returns the company CA as the table reads it: as the request for its newest CA.
+// The serial is no setting, because a job may renew the CA every week. A request that still waits
+// is none either. The result is nil if no CA is installed.
+func CompanySettings(company *api.CompanyCA) *api.CompanyCA {
+	if newest := company.Newest(); newest != nil {
+		return &api.CompanyCA{Request: &api.CompanyRequest{Limits: newest.Requested}}
+	}
+	return nil
+}
 
 // ClusterUpdate returns the request that makes changes from [DiffCluster], apart from those that
 // are only compared. The record has the settings after the changes.
@@ -134,6 +150,14 @@ func parsePool(text string) (string, error) {
 		return "", errors.New("want a prefix, such as 10.192.0.0/12")
 	}
 	return pool.String(), nil
+}
+
+func parseCompanyDomain(text string) (string, error) {
+	domain := taskspec.DNSName(strings.TrimSpace(text))
+	if taskspec.CheckIdentityDNS(domain) != nil {
+		return "", errors.New("want a domain such as shop.example.org, which covers all names below it too")
+	}
+	return domain, nil
 }
 
 // parseRecipientID does not quote the text, which may be a private key.

@@ -37,6 +37,16 @@ func ZoneUpdates(changes []Change) (commands [][]string) {
 	return commands
 }
 
+// CompanyFlags returns the flags of "identity company csr" that ask for the company CA after a
+// change from [DiffCluster]. It returns nil if there is no domain.
+func (c Change) CompanyFlags() []string {
+	flags := each("dns", Cluster.Row("company-dns").Get(c.is))
+	if len(flags) > 0 && has(c.is, Cluster.Row("company-client-auth").field) {
+		flags = append(flags, "--client-auth")
+	}
+	return flags
+}
+
 func (c Change) arguments() []string {
 	rule := Zone.Row(c.Key)
 	added := each(rule.updateFlag("add"), c.Added)

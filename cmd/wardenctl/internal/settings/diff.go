@@ -45,7 +45,8 @@ func (t Table) diff(was, is side) (changes []Change) {
 // compared counts if stated reports that the file has its key.
 func DiffCluster(was, is *api.Cluster, stated func(key string) bool) []Change {
 	is = api.Shallow(is)
-	is.Id = was.GetId() // The default trust domain depends on it.
+	is.Id = was.GetId()                    // The default trust domain depends on it.
+	is.CompanyCa = api.Clone(is.CompanyCa) // Its rows change nested messages.
 	for _, r := range Cluster {
 		if r.Compared && !stated(r.Key) {
 			r.copy(is, was)

@@ -30,7 +30,8 @@ var kinds = map[string]struct {
 		root_place root_kms sealed_root_kms sealed_next_key issuing_csr issuing_exposed cross_cert distrusted_keys old_roots old_root_keys
 		root_rotation past_keys root_chain root_crl cross_crl force_rotate_base api_ca_cert sealed_api_ca_key workload_ca
 		unlock_recipient unlock_key_id unlock_shares shares_dropped_ns keyset keyset_generation rotated_index lock_generation
-		dek_generation dek_changed_ns recovered_generation tunnel_epoch sealed_audit_key audit_keys audit_epoch`},
+		dek_generation dek_changed_ns recovered_generation tunnel_epoch sealed_audit_key audit_keys audit_epoch
+		company_ca.issuers company_ca.request.csr company_ca.request.sealed_key company_ca.request.limits.excluded_domains`},
 }
 
 // An apply replaces a zone and an issuer as a whole, so it would reset a setting without a row.
