@@ -1072,7 +1072,7 @@ type IdentityStatusReply struct {
 	StepLatestNs   int64 `protobuf:"varint,10,opt,name=step_latest_ns,json=stepLatestNs,proto3" json:"step_latest_ns,omitempty"`
 	// The company CA without its keys. Absent if the cluster has none.
 	CompanyCa *CompanyCA `protobuf:"bytes,11,opt,name=company_ca,json=companyCa,proto3" json:"company_ca,omitempty"`
-	// The sorted names of the services that get a certificate from the newest company CA.
+	// The sorted names of the services that get a company certificate, now or after an overlap.
 	CompanyServices []string `protobuf:"bytes,12,rep,name=company_services,json=companyServices,proto3" json:"company_services,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache

@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/test/companytest"
 	"warden/test/testcluster"
 )
 
@@ -49,6 +50,24 @@ func TestRevocationListsOverHTTP(t *testing.T) {
 		must[*x509.RevocationList](t)(x509.ParseRevocationList(get(name, http.StatusOK)))
 	}
 	get("/", http.StatusNotFound)
+
+	change := func(c *api.CompanyChange) *api.CompanyCA {
+		must[*api.ChangeReply](t)(p.control.UpdateCluster(t.Context(), &api.UpdateClusterRequest{CompanyCa: c}))
+		return must[*api.IdentityStatusReply](t)(p.control.IdentityStatus(t.Context(), &api.IdentityStatusRequest{})).CompanyCa
+	}
+	install := func(overlap time.Duration) *api.CompanyIssuer {
+		asked := change(&api.CompanyChange{Of: &api.CompanyChange_Request{Request: &api.CompanyLimits{Domains: []string{"example.org"}}}})
+		certs := companytest.New(t, time.Now()).Sign(t, asked.Request.Csr, time.Now(), 24*time.Hour)
+		return change(&api.CompanyChange{Of: &api.CompanyChange_Install{Install: &api.CompanyInstall{Certs: certs, OverlapNs: int64(overlap)}}}).Newest()
+	}
+	if b := get("/company.crl", http.StatusNotFound); !strings.Contains(string(b), "no company CA") {
+		t.Errorf("without a company CA: %s", b)
+	}
+	signing := install(0)
+	install(time.Hour)
+	if got := get("/company.crl", http.StatusOK); len(got) == 0 || string(got) != string(signing.Crl) {
+		t.Error("/company.crl is not the list of the CA that signs")
+	}
 }
 
 // Metrics are there in every state of the daemon, and say which; they say what Info and Status say.

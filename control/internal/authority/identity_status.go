@@ -56,7 +56,7 @@ func IdentityStatus(ctx context.Context, s *core.Call, _ *api.IdentityStatusRequ
 		r.StepEarliestNs, r.StepLatestNs = earliest.UnixNano(), latest.UnixNano()
 	}
 	r.Services = serviceIdentities(s, v, time.Now())
-	r.CompanyCa, r.CompanyServices = shownCompanyCA(v), cluster.CompanyServices(v)
+	r.CompanyCa, r.CompanyServices = shownCompanyCA(v), cluster.CompanyServices(v, time.Now().UnixNano())
 	return r, nil
 }
 

@@ -18,10 +18,14 @@ import (
 // namesOf holds DNS names or patterns, by the name of their service or zone. No list is empty.
 type namesOf map[string][]string
 
-// CompanyServices returns the sorted names of the services that get a certificate from the newest
-// company CA.
-func CompanyServices(v *store.View) []string {
-	return slices.Sorted(maps.Keys(serviceNames(v, v.Cluster().GetCompanyCa().Newest().GetLimits())))
+// CompanyServices returns the sorted names of the services that get a company certificate at the
+// time now, in Unix nanoseconds, or once all overlaps have ended.
+func CompanyServices(v *store.View, now int64) []string {
+	company := v.Cluster().GetCompanyCa()
+	served := namesOf{}
+	maps.Copy(served, serviceNames(v, company.Signing(now).GetLimits()))
+	maps.Copy(served, serviceNames(v, company.Newest().GetLimits()))
+	return slices.Sorted(maps.Keys(served))
 }
 
 // serviceNames returns the names that the services get in their company certificates.

@@ -180,7 +180,7 @@ func (r *companyReport) removed() {
 	default:
 		r.note("The cluster has no company CA, so nothing has changed.")
 	}
-	r.notes = append(r.notes, report.Line("These services lose their company certificates: ", CompanyServices(r.v), ".")...)
+	r.notes = append(r.notes, report.Line("These services lose their company certificates: ", CompanyServices(r.v, r.now), ".")...)
 	var serials []string
 	for _, issuer := range r.after.GetIssuers() {
 		serials = append(serials, issuer.Serial)

@@ -2,6 +2,7 @@ package ca
 
 import (
 	"context"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"slices"
@@ -73,13 +74,13 @@ may have, and that of a CA which waits for the end of an overlap. Fetch it after
 			if len(listed) == 0 {
 				return warden.Hint(warden.Errorf(warden.CodeNotFound, "reading the revocation lists", "the cluster has no company CA"), howToRequest)
 			}
-			// The newest list comes first, because some programs read only one.
+			// Some programs read only one list and then close the pipe. So the newest list comes
+			// first, and all are written at once.
+			var lists []byte
 			for _, issuer := range slices.Backward(listed) {
-				if err := writePEM(c, "X509 CRL", issuer.GetCrl()); err != nil {
-					return err
-				}
+				lists = append(lists, pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: issuer.GetCrl()})...)
 			}
-			return nil
+			return c.Printf("%s", lists)
 		}),
 	}
 }

@@ -42,6 +42,7 @@ var harmOfEmpty = map[string]string{
 	"source= of --mount": "a volume has no name, and its data is lost with each task",
 	"src= of --mount":    "a volume has no name, and its data is lost with each task",
 
+	"identity company csr --dns":   "the request may be for the previous domains",
 	"swarm join-token --cidr":      "the token may work from any address",
 	"swarm join-token --node-name": "the token works for any host name",
 	"volume rm --node":             "the volume is removed from whichever node has it",
