@@ -27,14 +27,23 @@ func (t *task) resumeReads(ctx context.Context) {
 }
 
 func (t *task) tellReads(r reads.Report) {
-	unread := &api.Reloading{BundleUnread: r.Bundle, Unwatched: r.Unwatched}
-	if cert := parseSVID(r.SVID); cert != nil {
-		unread.ReadExpiresNs, unread.ReadIssuer = cert.NotAfter.UnixNano(), cert.AuthorityKeyId
-	}
+	unread := reloadingOf(r)
 	t.a.mu.Lock()
 	defer t.a.mu.Unlock()
 	t.unread = unread
 	t.retell()
+}
+
+// reloadingOf returns the findings of a report in the form of a task's status.
+func reloadingOf(r reads.Report) *api.Reloading {
+	unread := &api.Reloading{BundleUnread: r.Bundle, Unwatched: r.Unwatched}
+	if cert := parseSVID(r.SVID); cert != nil {
+		unread.ReadExpiresNs = cert.NotAfter.UnixNano()
+		if !r.OnlyCompany { // A rotation of the workload CA does not harm a company certificate.
+			unread.ReadIssuer = cert.AuthorityKeyId
+		}
+	}
+	return unread
 }
 
 func (t *task) offerAgain() {

@@ -20,9 +20,10 @@ const noteFile = "reads.json"
 
 // Report holds the findings about a task. The zero value means that there are none.
 type Report struct {
-	SVID      []byte // the newest SVID that the task has read, if it has left a newer one unread
-	Bundle    bool   // whether the newest bundle that the task has read lacks a CA
-	Unwatched string // why the node cannot tell
+	SVID        []byte // the newest SVID that the task has read, if it has left a newer one unread
+	OnlyCompany bool   // whether the task has read only the company certificate that came with SVID
+	Bundle      bool   // whether the newest bundle that the task has read lacks a CA
+	Unwatched   string // why the node cannot tell
 }
 
 // Follow calls tell with the task's report, at once and whenever the report may have changed. It
@@ -123,7 +124,7 @@ func (t *Task) review(now time.Time) (report Report, unsaved []byte, next time.T
 	case overdue && t.Guessed:
 		report.Unwatched = "the task has left its new SVID unread, and may have read an older one while the node did not watch"
 	case overdue:
-		report.SVID = t.Read[svid].Content
+		report.SVID, report.OnlyCompany = t.Read[svid].Content, t.Read[svid].OnlyCompany
 	}
 	report.Bundle = t.trouble == nil && t.Read[bundle].Overdue
 	if text, _ := json.Marshal(t.note); !t.adopted && !bytes.Equal(text, t.saved) {

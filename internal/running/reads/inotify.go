@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 
 	"golang.org/x/sys/unix"
@@ -38,6 +39,7 @@ type watch struct {
 	task    *Task
 	version *Version
 	kind    kind
+	company bool // the file has the company certificate in place of the SVID
 }
 
 // Add returns the record of a task. adopted says that an earlier daemon has started the task. The
@@ -61,7 +63,7 @@ func (w *Watcher) add(t *Task, v *Version, dir string) error {
 	w.tasks[t] = slices.Clip(w.tasks[t]) // The entry must exist even if no watch can be added.
 	for name, k := range files {
 		switch wd, err := unix.InotifyAddWatch(w.fd, filepath.Join(dir, name), unix.IN_ACCESS|unix.IN_ONESHOT); {
-		case errors.Is(err, unix.ENOENT): // An older daemon wrote fewer files.
+		case errors.Is(err, unix.ENOENT): // Not every task has all files.
 		case errors.Is(err, unix.ENOSPC):
 			return errors.New("the node has no inotify watches left: raise the sysctl fs.inotify.max_user_watches")
 		case err != nil:
@@ -70,7 +72,7 @@ func (w *Watcher) add(t *Task, v *Version, dir string) error {
 			if _, known := w.watches[int32(wd)]; !known {
 				w.tasks[t] = append(w.tasks[t], int32(wd))
 			}
-			w.watches[int32(wd)] = watch{t, v, k}
+			w.watches[int32(wd)] = watch{t, v, k, strings.HasPrefix(name, "company")}
 		}
 	}
 	return nil
@@ -134,7 +136,7 @@ func (w *Watcher) take(wd int32, mask uint32) {
 		return
 	}
 	if found, lives := w.watches[wd]; lives && mask&unix.IN_ACCESS != 0 {
-		found.task.saw(found.kind, found.version)
+		found.task.saw(found.kind, found.version, found.company)
 	}
 	delete(w.watches, wd)
 }

@@ -79,6 +79,9 @@ type read struct {
 	Content  []byte // nil if the task has read none
 	Overdue  bool   // whether the task has left a newer version unread for its grace
 	Reloaded bool   // whether the task has read more than one version
+	// OnlyCompany is true if the task has read the company certificate that came with the SVID in
+	// Content, and not that SVID.
+	OnlyCompany bool `json:",omitzero"`
 
 	number uint64    // 0 if an earlier daemon has seen the read
 	due    time.Time // when the grace ends; zero if no newer version was offered
@@ -168,18 +171,23 @@ func (t *Task) lacks(k kind, v *Version) bool {
 	return false
 }
 
-// saw records a read.
-func (t *Task) saw(k kind, v *Version) {
+// saw records a read. company says that the file has the company certificate.
+func (t *Task) saw(k kind, v *Version, company bool) {
 	if t.Guessed {
 		t.note = note{}
 	}
-	if r := &t.Read[k]; v.number > r.number {
+	r := &t.Read[k]
+	if v.number > r.number {
 		hasReadBefore := r.Content != nil
 		if !bytes.Equal(r.Content, v.content[k]) {
-			*r = read{Content: v.content[k]}
+			*r = read{Content: v.content[k], OnlyCompany: company}
 		}
 		r.number, r.Reloaded = v.number, hasReadBefore
 		t.startGraces()
+	}
+	if r.OnlyCompany && !company && bytes.Equal(r.Content, v.content[k]) {
+		r.OnlyCompany = false
+		chans.Notify(t.news)
 	}
 }
 

@@ -110,7 +110,7 @@ func (f *folder) restart() {
 // TestEachFormatCounts wants a read of any file with the certificate to count as a read of the
 // SVID.
 func TestEachFormatCounts(t *testing.T) {
-	for _, name := range []string{"svid.pem", "combined.pem", "keystore.p12", "pgjdbc.p12"} {
+	for _, name := range []string{"svid.pem", "combined.pem", "keystore.p12", "pgjdbc.p12", "company.pem", "company-combined.pem", "company.p12"} {
 		t.Run(name, func(t *testing.T) {
 			f := start(t)
 			f.Prompted(f.publish("s1", "a"))
@@ -118,6 +118,33 @@ func TestEachFormatCounts(t *testing.T) {
 			f.Prompted(f.publish("s2", "a"))
 			f.finds(time.Hour, "s1")
 		})
+	}
+}
+
+func TestAProgramThatReadsOnlyCompanyFiles(t *testing.T) {
+	f := start(t)
+	f.reads("company.pem")
+	f.Signalled(f.publish("s1", "b"))
+	f.reads("company.pem")
+	f.finds(time.Hour, "") // It needs neither svid.pem nor the new bundle.
+	if f.isRepeated() {
+		t.Error("the signal is repeated although the program has reloaded")
+	}
+	f.Signalled(f.publish("s2", "c"))
+	if !f.isRepeated() {
+		t.Error("a missed signal is not repeated")
+	}
+	f.finds(time.Hour, "s1")
+	f.restart()
+	if r := f.look(); string(r.SVID) != "s1" || !r.OnlyCompany {
+		t.Errorf("after a restart, the report is %+v, want only the company certificate of s1", r)
+	}
+
+	f.reads("company.pem", "svid.pem", "company.p12")
+	f.Signalled(f.publish("s3", "c"))
+	f.finds(time.Hour, "s2")
+	if f.look().OnlyCompany {
+		t.Error("the report hides a read of the SVID itself")
 	}
 }
 
