@@ -68,19 +68,24 @@ func KeyHash(pub crypto.PublicKey) ([32]byte, error) {
 
 // spkiHash is like KeyHash, but accepts every type of key.
 func spkiHash(pub crypto.PublicKey) ([32]byte, error) {
-	spki, err := x509.MarshalPKIXPublicKey(pub)
-	return sha256.Sum256(spki), warden.Recode(warden.CodeInvalid, "marshalling public key", err)
+	spki, err := marshalAnyPublic(pub)
+	return sha256.Sum256(spki), err
 }
 
 // p256Prefix precedes the point in the SubjectPublicKeyInfo of every P-256 key (RFC 5480 §2).
 const p256Prefix = "\x30\x59\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07\x03\x42\x00"
 
-// marshalPublic returns the DER of pub's SubjectPublicKeyInfo. Every handshake needs it, so the
-// usual type of key avoids the slow reflection of encoding/asn1.
+// marshalPublic returns the DER of pub's SubjectPublicKeyInfo, if the type of key is allowed.
 func marshalPublic(pub crypto.PublicKey) ([]byte, error) {
 	if err := checkPublic(pub); err != nil {
 		return nil, err
 	}
+	return marshalAnyPublic(pub)
+}
+
+// marshalAnyPublic is like marshalPublic, but accepts every type of key. Every handshake and every
+// certificate needs it, so the usual type of key avoids the slow reflection of encoding/asn1.
+func marshalAnyPublic(pub crypto.PublicKey) ([]byte, error) {
 	if k, ok := pub.(*ecdsa.PublicKey); ok && k.Curve == elliptic.P256() {
 		if point, err := k.Bytes(); err == nil {
 			return append([]byte(p256Prefix), point...), nil
