@@ -220,7 +220,7 @@ func (t *task) followIdentity(ctx context.Context) {
 // renewIdentity gives the task its newest files, and puts any trouble into the task's status. It
 // returns the errors that a retry may mend.
 func (t *task) renewIdentity(ctx context.Context, holder executor.Identified) error {
-	var err, trouble error
+	var err, trouble, companyTrouble error
 	if t.unresumed {
 		err = t.resumeIdentity(ctx)
 		t.unresumed = err != nil
@@ -231,10 +231,13 @@ func (t *task) renewIdentity(ctx context.Context, holder executor.Identified) er
 			return cmp.Or(t.a.cfg.WorkloadAPI.Update(ctx, t.id, files), t.giveFiles(ctx, holder, id, files))
 		}))
 		_, trouble = id.State()
+		companyTrouble = id.CompanyTrouble()
 	}
 	text := ""
 	if trouble = cmp.Or(err, trouble); trouble != nil && ctx.Err() == nil {
 		text = reportable("its identity is not renewed: " + trouble.Error())
+	} else if companyTrouble != nil {
+		text = reportable(companyTrouble.Error())
 	}
 	t.a.mu.Lock()
 	defer t.a.mu.Unlock()

@@ -87,7 +87,7 @@ type task struct {
 	identity  *keeper.Task   // nil if the task has no identity or has ended
 	anonymous bool           // an earlier daemon started the task without an identity
 	unread    *api.Reloading // what the watch of the identity's files has found
-	unrenewed string         // why the task lacks the newest SVID or bundle
+	unrenewed string         // why the task lacks the newest SVID, bundle or company certificate
 
 	limit   *time.Timer // calls timeOut; nil unless limitJob has found a limit
 	failure string      // the task's error, if the node has given the task up

@@ -551,7 +551,8 @@ type IdentifyRequest struct {
 	// The IDs of the node's tasks that get a company certificate together with each SVID.
 	CompanyTasks []string `protobuf:"bytes,12,rep,name=company_tasks,json=companyTasks,proto3" json:"company_tasks,omitempty"`
 	// The certificates that follow the leaf in company.pem, in DER: the company CA that signs, and
-	// the CAs above it without the root. Empty if company_tasks is empty.
+	// the CAs above it without the root. Empty if company_tasks is empty, or if the manager cannot
+	// open the CA. In the second case, a task keeps its company certificate until its SVID is due.
 	CompanyChain  [][]byte `protobuf:"bytes,13,rep,name=company_chain,json=companyChain,proto3" json:"company_chain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -197,11 +197,13 @@ func newManager(t *testing.T, objects ...*api.Object) *manager {
 	if !slices.ContainsFunc(objects, func(o *api.Object) bool { return o.GetCluster() != nil }) {
 		objects = append(objects, store.Wrap(&api.Cluster{Id: warden.NewID(), LeafTtlNs: int64(warden.LeafTTLDefault)}))
 	}
+	if !slices.ContainsFunc(objects, func(o *api.Object) bool { return o.GetZone().GetName() == "default" }) {
+		objects = append(objects, store.Wrap(&api.Zone{Id: warden.NewID(), Name: "default"}))
+	}
 	m.store = storetest.New(t, append(objects,
 		store.Wrap(&api.Node{Id: m.nodeID, Hostname: "n", Role: api.Role_ROLE_WORKER, DesiredRole: api.Role_ROLE_WORKER, LeafRole: api.Role_ROLE_WORKER,
 			Zone: "default", LeafZone: "default", HadIdentity: true, KeyHash: make([]byte, 32), Availability: api.Availability_AVAILABILITY_ACTIVE,
-			Description: &api.NodeDescription{Hostname: "n", ApplyVersion: warden.ApplyVersion}}),
-		store.Wrap(&api.Zone{Id: warden.NewID(), Name: "default"}))...)
+			Description: &api.NodeDescription{Hostname: "n", ApplyVersion: warden.ApplyVersion}}))...)
 	m.Dispatcher = dispatcher.New(dispatcher.Config{
 		NodeID: warden.NewID(), Store: m.store, Logger: slog.New(slog.NewTextHandler(&m.log, nil)),
 		Open: func(string, uint64) (sensitive.Bytes, error) {

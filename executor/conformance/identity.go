@@ -83,6 +83,7 @@ func testIdentity(t *testing.T, s suite) {
 		s.checkIdentity(t, identify(t, spec), own)
 	})
 	t.Run("tokens", s.checkTokens)
+	t.Run("company", s.checkCompany)
 	if !s.OwnFiles {
 		return
 	}

@@ -19,9 +19,9 @@ import (
 const chainBytesMax = 4 * warden.CertBytesMax
 
 // noCompanyCert begins the text of each trouble with a company certificate.
-const noCompanyCert = "the task gets no new company certificate"
+const noCompanyCert = "it gets no new company certificate"
 
-var errNoChain = warden.Errorf(warden.CodeUnavailable, noCompanyCert, "the leader cannot open the company CA, and its log says why")
+var errNoChain = warden.Errorf(warden.CodeUnavailable, noCompanyCert, "the manager cannot open the company CA, and its log says why")
 
 // companyOffer is what a request says about the company CA.
 type companyOffer struct {
@@ -121,6 +121,13 @@ func (c companyCert) file() []byte {
 		return nil
 	}
 	return slices.Concat(c.leaf, c.chain)
+}
+
+// CompanyTrouble returns why the task does not get the company certificate that is due, or nil.
+func (t *Task) CompanyTrouble() error {
+	t.k.mu.Lock()
+	defer t.k.mu.Unlock()
+	return t.companyTrouble
 }
 
 // reviewCompany reports whether the task needs a new SVID now, in order to gain, replace or lose

@@ -63,7 +63,7 @@ func (p *companyPair) serve() *api.IdentifyReply {
 }
 
 // expect lets the node settle. It then compares the number of SVIDs since the last expect, whether
-// the task has a company certificate, and the end of the task's trouble.
+// the task has a company certificate, and a part of its trouble with that certificate.
 func (p *companyPair) expect(when string, signed int, hasCert bool, trouble string) {
 	p.t.Helper()
 	p.serve()
@@ -73,7 +73,9 @@ func (p *companyPair) expect(when string, signed int, hasCert bool, trouble stri
 		return nil
 	}))
 	settled := p.serve().Settled
-	ready, got := p.task.State()
+	ready, svidTrouble := p.task.State()
+	got := p.task.CompanyTrouble()
+	must(0, svidTrouble)
 	if !settled || !ready || p.signed != signed || (p.files.Company != nil) != hasCert {
 		p.t.Errorf("%s: settled %t, ready %t, %d SVIDs, company certificate %t, want true, true, %d, %t",
 			when, settled, ready, p.signed, p.files.Company != nil, signed, hasCert)

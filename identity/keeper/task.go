@@ -34,7 +34,7 @@ type Task struct {
 	tokens  tokens
 	given   files     // what the task has; zero before First or Resume
 	trouble error     // why the task does not get the SVID that is due
-	told    error     // the result of problem when news was last signalled
+	told    error     // the first of problem and companyTrouble when news was last signalled
 	failing time.Time // since when each delivery has failed, or zero
 	retry   time.Time // no key is sent before this time
 
@@ -110,7 +110,8 @@ func (t *Task) Resume(has executor.IdentityFiles) error {
 	return nil
 }
 
-// News signals that the result of State may have changed, or that Deliver has work.
+// News signals that the result of State or CompanyTrouble may have changed, or that Deliver has
+// work.
 func (t *Task) News() <-chan struct{} { return t.news }
 
 // State reports whether an SVID and all tokens have arrived for the task, and returns the error
@@ -122,9 +123,7 @@ func (t *Task) State() (ready bool, trouble error) {
 	return t.svid != nil && t.tokens.set.covers(t.tokens.audiences), t.problem()
 }
 
-func (t *Task) problem() error {
-	return cmp.Or(t.trouble, t.tokens.refusal, t.tokens.withheld, t.companyTrouble)
-}
+func (t *Task) problem() error { return cmp.Or(t.trouble, t.tokens.refusal, t.tokens.withheld) }
 
 func (t *Task) newest() files { return files{t.svid, t.k.bundle, t.tokens.set, t.k.documents} }
 
@@ -222,10 +221,11 @@ func (t *Task) awaited() bool {
 
 // wake signals news if there is any. The caller holds Keeper.mu.
 func (t *Task) wake() {
-	if !t.deliverable() && t.told == t.problem() {
+	trouble := cmp.Or(t.problem(), t.companyTrouble)
+	if !t.deliverable() && t.told == trouble {
 		return
 	}
-	t.told = t.problem()
+	t.told = trouble
 	chans.Notify(t.news)
 }
 

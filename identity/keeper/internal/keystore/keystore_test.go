@@ -22,6 +22,11 @@ func TestDerive(t *testing.T) {
 	old, next := testca.New(t, "CA"), testca.New(t, "CA")
 	task := old.Issue("web")
 	id := executor.IdentityFiles{SVID: task.CertPEM(), Key: sensitive.New(task.KeyPEM()), Bundle: slices.Concat(old.CertPEM(), next.CertPEM())}
+	// A store does not care who has signed, so the SVID can stand in for the company's leaf.
+	if files, err := Derive(id); len(files) != 4 {
+		t.Fatalf("Derive(no company certificate) = %d files, %v, want 4", len(files), err)
+	}
+	id.Company = slices.Concat(task.CertPEM(), old.CertPEM())
 	files, err := Derive(id)
 	if err != nil {
 		t.Fatal(err)
@@ -47,10 +52,11 @@ func TestDerive(t *testing.T) {
 		}
 		return out
 	}
-	for _, line := range []string{"cat combined.pem", "openssl pkcs12 -in keystore.p12 -passin pass:changeit -nodes"} {
+	const show = "openssl pkcs12 -passin pass:changeit -nodes -in "
+	for line, certs := range map[string]int{"cat combined.pem": 1, show + "keystore.p12": 1, "cat company-combined.pem": 2, show + "company.p12": 2} {
 		text := run(line)
-		if pair, err := tls.X509KeyPair(text, text); err != nil || !pair.Leaf.Equal(task.Cert) {
-			t.Errorf("%s does not print the task's certificate and key: %v", line, err)
+		if pair, err := tls.X509KeyPair(text, text); err != nil || !pair.Leaf.Equal(task.Cert) || len(pair.Certificate) != certs {
+			t.Errorf("%s does not print the task's key and %d certificates: %v", line, certs, err)
 		}
 	}
 	const list = "keytool -J-Duser.language=en -list -storepass changeit -keystore "
@@ -61,6 +67,9 @@ func TestDerive(t *testing.T) {
 		if out := run(list + entry); !strings.Contains(string(out), "PrivateKeyEntry") {
 			t.Errorf("keytool lists %s as\n%s\nwant a key", entry, out)
 		}
+	}
+	if out := run(list + "company.p12 -v"); !strings.Contains(string(out), "Certificate chain length: 2") {
+		t.Errorf("keytool lists company.p12 as\n%s\nwant a key with its chain", out)
 	}
 
 	id.Key = sensitive.New(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: []byte("damaged")}))
