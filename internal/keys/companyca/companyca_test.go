@@ -153,8 +153,12 @@ func TestInstallTakesAnyOrderAndCanBeRepeated(t *testing.T) {
 	f := newFixture(t)
 	certs := f.signed(1, 14*day)
 	f.install([][]byte{certs[1], certs[0]}, 0)
+	f.now = f.now.Add(day)
 	if !f.install([][]byte{certs[2], certs[0], certs[0]}, 0) || !slices.EqualFunc(f.c.CompanyCa.Newest().Chain, certs, bytes.Equal) {
 		t.Error("a repeated installation has not added the root")
+	}
+	if from := f.c.CompanyCa.Newest().SignsFromNs; from != f.now.UnixNano() {
+		t.Errorf("the new chain signs from %s, want %s, so that older tasks are restarted", time.Unix(0, from), f.now)
 	}
 	f.now = f.now.Add(day)
 	f.request()

@@ -1,6 +1,7 @@
 package companyca
 
 import (
+	"bytes"
 	"cmp"
 	"crypto"
 	"crypto/x509"
@@ -63,7 +64,7 @@ func Install(c *api.Cluster, r *api.CompanyInstall, now time.Time) (changed bool
 	}
 	signsFrom := max(now.Add(overlap).UnixNano(), cert.NotBefore.UnixNano())
 	if isRepeated {
-		return reinstall(newest, issuer, signsFrom), nil
+		return reinstall(newest, issuer, signsFrom, now.UnixNano()), nil
 	}
 	issuer.SignsFromNs = signsFrom
 	return true, add(company, issuer, now)
@@ -143,8 +144,12 @@ func complete(issuer *api.CompanyIssuer, cert *x509.Certificate, key crypto.Sign
 }
 
 // reinstall replaces the installed CA by the result of its repeated installation.
-func reinstall(installed, again *api.CompanyIssuer, signsFrom int64) (changed bool) {
+func reinstall(installed, again *api.CompanyIssuer, signsFrom, now int64) (changed bool) {
 	again.SignsFromNs = min(installed.SignsFromNs, signsFrom)
+	// A task that reads its files only once is restarted if it is older than SignsFromNs.
+	if !slices.EqualFunc(installed.Chain, again.Chain, bytes.Equal) {
+		again.SignsFromNs = max(again.SignsFromNs, now)
+	}
 	if proto.Equal(installed, again) {
 		return false
 	}
