@@ -93,8 +93,10 @@ func CompanySettings(company *api.CompanyCA) *api.CompanyCA {
 func ClusterUpdate(is *api.Cluster, changes []Change) *api.UpdateClusterRequest {
 	request := &api.UpdateClusterRequest{}
 	for _, c := range changes {
+		if c.Compared {
+			continue
+		}
 		switch m, f := find(request, c.field, true); {
-		case c.Compared:
 		case c.Shape == Map:
 			request.DefaultQuotas = &api.QuotaChange{Set: map[string]int64{}}
 			for _, entry := range c.Added {

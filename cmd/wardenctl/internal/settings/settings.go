@@ -162,12 +162,12 @@ func (r *Row) copy(to, from proto.Message) {
 }
 
 // find returns the field at the path and the message that holds it. With create, it adds the
-// messages on the way.
+// messages on the way. The field is nil if the record has no such path.
 func find(record proto.Message, path string, create bool) (protoreflect.Message, protoreflect.FieldDescriptor) {
 	for m := record.ProtoReflect(); ; {
 		name, rest, nested := strings.Cut(path, ".")
 		switch f := m.Descriptor().Fields().ByName(protoreflect.Name(name)); {
-		case !nested:
+		case !nested || f == nil:
 			return m, f
 		case create:
 			m, path = m.Mutable(f).Message(), rest
