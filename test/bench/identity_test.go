@@ -13,6 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/executor"
+	"warden/test/companytest"
 )
 
 func (t *task) ResumeIdentity(context.Context) (executor.IdentityFiles, *os.File, error) {
@@ -50,11 +51,30 @@ func withIdentity(r *api.CreateServiceRequest) *api.CreateServiceRequest {
 	return r
 }
 
+// withCompanyCA installs a company CA, and returns a name that tasks of the default zone may have
+// certified by it.
+func withCompanyCA(b *testing.B, c *cluster) (name string) {
+	change := func(to *api.CompanyChange) {
+		call[api.ChangeReply](c, api.Control_UpdateCluster_FullMethodName, &api.UpdateClusterRequest{CompanyCa: to})
+	}
+	change(&api.CompanyChange{Of: &api.CompanyChange_Request{Request: &api.CompanyLimits{Domains: []string{"example.org"}}}})
+	csr, now := c.leader().m.Store().View().Cluster().CompanyCa.Request.Csr, time.Now()
+	certs := companytest.New(b, now).Sign(b, csr, now, 1000*time.Hour)
+	change(&api.CompanyChange{Of: &api.CompanyChange_Install{Install: &api.CompanyInstall{Certs: certs}}})
+	name = "www.example.org"
+	call[api.ChangeReply](c, api.Control_UpdateZone_FullMethodName, &api.UpdateZoneRequest{Reference: warden.DefaultZone, IdentityDnsAdd: []string{name}})
+	return name
+}
+
 // BenchmarkIdentities has 10,000 tasks on 100 nodes, with one manager and with three. s/plain and
 // s/identity are from the creation of a service until the store shows all its tasks running.
 // s/rotation is from `identity rotate --overlap 0` until every task has a new SVID and a bundle
 // without the old CA. entries/rotation counts the entries of the raft log meanwhile. Limit: a key,
 // a signature and its check for each task; a rotation also waits twice for programs to reload.
+//
+// s/company is like s/identity, for tasks that also get a company certificate. Its goal is at most
+// twice s/identity. The figures cpu-s are the managers' processor time meanwhile.
+// identity.BenchmarkSign measures the signing alone.
 //
 // The nodes write no files. The goals are 5 s for the start, and 15 s for the rotation.
 func BenchmarkIdentities(b *testing.B) {
@@ -66,10 +86,13 @@ func BenchmarkIdentities(b *testing.B) {
 			f.open()
 			c.awaitReady(f.ids)
 			s, figures := c.leader().m.Store(), map[string][]float64{}
+			company := withIdentity(service("company", tasks, "host"))
+			company.Spec.Task.Identity.DnsNames = []string{withCompanyCA(b, c)}
 			run := func(r *api.CreateServiceRequest, then func()) {
-				start, unit := time.Now(), "s/"+r.Spec.Name
+				start, used, unit := time.Now(), cpu(b), "s/"+r.Spec.Name
 				c.awaitTasks(call[api.ChangeReply](c, api.Control_CreateService_FullMethodName, r).GetId(), tasks, running)
 				figures[unit] = append(figures[unit], time.Since(start).Seconds())
+				figures["cpu-"+unit] = append(figures["cpu-"+unit], (cpu(b) - used).Seconds())
 				then()
 				call[api.ChangeReply](c, api.Control_RemoveService_FullMethodName, &api.ReferenceRequest{Reference: r.Spec.Name})
 				c.awaitGone()
@@ -90,6 +113,7 @@ func BenchmarkIdentities(b *testing.B) {
 			for b.Loop() {
 				run(service("plain", tasks, "host"), func() {})
 				run(withIdentity(service("identity", tasks, "host")), rotate)
+				run(company, func() {})
 			}
 			for unit, values := range figures {
 				b.ReportMetric(median(values), unit)
