@@ -56,7 +56,10 @@ func TestEachChangeOfTheCompanyCAHasItsAuditAction(t *testing.T) {
 	w := newStaffed(t)
 	w.installCompanyCA()
 	serial := w.store.View().Cluster().CompanyCa.Newest().Serial
-	for _, change := range []*api.CompanyChange{{Of: &api.CompanyChange_Remove{Remove: true}}, {Of: &api.CompanyChange_Revoked{Revoked: serial}}} {
+	for _, change := range []*api.CompanyChange{
+		{Of: &api.CompanyChange_Remove{Remove: true}},
+		{Of: &api.CompanyChange_Revoked{Revoked: serial}},
+	} {
 		w.must("ada", "UpdateCluster", &api.UpdateClusterRequest{CompanyCa: change})
 	}
 	records, _, err := searched(t, w.world, &api.SearchAuditRequest{})
@@ -94,13 +97,20 @@ func TestWhoSeesWhatOfTheCompanyCA(t *testing.T) {
 	if len(issuer.Crl) == 0 || issuer.Limits == nil || !slices.Equal(zoned.CompanyServices, []string{"cache"}) {
 		t.Errorf("a viewer of the service's zone gets %v, want the list, the limits and the service", zoned)
 	}
+	moved := api.Clone(w.store.View().Operator(staffID("vic")))
+	moved.Grants = typedGrants("viewer:lab")
+	storetest.Propose(t, w.store, store.Put(moved, moved.Meta.Version))
+	if got := status("vic").CompanyServices; len(got) > 0 {
+		t.Errorf("a viewer of another zone gets the services %q", got)
+	}
 
 	for what, reply := range map[string]proto.Message{
 		"IdentityStatus": all,
 		"List":           w.must("ada", "List", &api.ListRequest{Kind: api.Kind_KIND_CLUSTER}).(proto.Message),
 	} {
 		sent, _ := proto.Marshal(reply)
-		if !bytes.Contains(sent, issuer.Crl) || bytes.Contains(sent, c.CompanyCa.Request.SealedKey) || bytes.Contains(sent, c.CompanyCa.Newest().SealedKey) {
+		hasKey := bytes.Contains(sent, c.CompanyCa.Request.SealedKey) || bytes.Contains(sent, c.CompanyCa.Newest().SealedKey)
+		if hasKey || !bytes.Contains(sent, issuer.Crl) {
 			t.Errorf("%s has a sealed key, or lacks the company CA", what)
 		}
 	}

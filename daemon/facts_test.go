@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"warden"
 	"warden/api"
@@ -52,13 +53,14 @@ func TestRevocationListsOverHTTP(t *testing.T) {
 	get("/", http.StatusNotFound)
 
 	change := func(c *api.CompanyChange) *api.CompanyCA {
-		must[*api.ChangeReply](t)(p.control.UpdateCluster(t.Context(), &api.UpdateClusterRequest{CompanyCa: c}))
-		return must[*api.IdentityStatusReply](t)(p.control.IdentityStatus(t.Context(), &api.IdentityStatusRequest{})).CompanyCa
+		must[*api.ChangeReply](t)(p.ctl.UpdateCluster(t.Context(), &api.UpdateClusterRequest{CompanyCa: c}))
+		return must[*api.IdentityStatusReply](t)(p.ctl.IdentityStatus(t.Context(), &api.IdentityStatusRequest{})).CompanyCa
 	}
 	install := func(overlap time.Duration) *api.CompanyIssuer {
 		asked := change(&api.CompanyChange{Of: &api.CompanyChange_Request{Request: &api.CompanyLimits{Domains: []string{"example.org"}}}})
 		certs := companytest.New(t, time.Now()).Sign(t, asked.Request.Csr, time.Now(), 24*time.Hour)
-		return change(&api.CompanyChange{Of: &api.CompanyChange_Install{Install: &api.CompanyInstall{Certs: certs, OverlapNs: int64(overlap)}}}).Newest()
+		answer := &api.CompanyInstall{Certs: certs, OverlapNs: int64(overlap)}
+		return change(&api.CompanyChange{Of: &api.CompanyChange_Install{Install: answer}}).Newest()
 	}
 	if b := get("/company.crl", http.StatusNotFound); !strings.Contains(string(b), "no company CA") {
 		t.Errorf("without a company CA: %s", b)

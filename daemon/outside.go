@@ -57,8 +57,8 @@ const listAge = 10 * time.Second
 // noManager says why a daemon has no revocation lists.
 const noManager = "this daemon is no manager, or is locked"
 
-// revocationLists returns the handler for GET /issuing.crl, /root.crl and /company.crl, which serves
-// the lists in DER. The requests succeed only on an unlocked manager.
+// revocationLists returns the handler for GET /issuing.crl, /root.crl and /company.crl, which
+// serves the lists in DER. The requests succeed only on an unlocked manager.
 func (d *Daemon) revocationLists() http.Handler {
 	mux := http.NewServeMux()
 	for path, root := range map[string]bool{"GET /issuing.crl": false, "GET /root.crl": true} {

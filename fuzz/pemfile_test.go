@@ -39,7 +39,8 @@ func FuzzPEMFile(f *testing.F) {
 	// bundle returns the certificate in PKCS #7. value encodes a tag with its content.
 	bundle := func(value func(tag byte, content ...[]byte) []byte) []byte {
 		const signedData = "\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07\x02"
-		return value(0x30, []byte(signedData), value(0xa0, value(0x30, []byte{2, 1, 1}, value(0x31), value(0x30), value(0xa0, cert), value(0x31))))
+		content := value(0x30, []byte{2, 1, 1}, value(0x31), value(0x30), value(0xa0, cert), value(0x31))
+		return value(0x30, []byte(signedData), value(0xa0, content))
 	}
 	definite := func(tag byte, content ...[]byte) []byte {
 		body := slices.Concat(content...)

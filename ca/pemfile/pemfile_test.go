@@ -150,7 +150,7 @@ func TestRefusalsNameTheCause(t *testing.T) {
 		run("req -new -key ec -subj /CN=a -outform DER"):      "CSR",
 		run("crl2pkcs7 -nocrl"):                               "PKCS#7 bundle at line 1 contains no certificate",
 		withoutLine(run("crl2pkcs7 -nocrl -certfile crt"), 2): "PKCS#7 bundle at line 1 is damaged",
-		run("cms -encrypt -in crt -outform DER crt"):                  "has no certificates",
+		run("cms -encrypt -in crt -outform DER crt"):          "has no certificates",
 		strings.Repeat(" ", pemfile.BytesMax+1):               "more than",
 	} {
 		_, err := pemfile.Certificates([]byte(file))

@@ -79,6 +79,8 @@ func TestTheLifeOfACompanyCA(t *testing.T) {
 	s.says(0, "identity company csr --dns shop.example.org", "", "warning: .*replaces the one for example.net", "!PostgreSQL")
 	s.says(0, companyStatus, "", "Request: +for shop.example.org;")
 
+	s.says(1, companyInstall, "", "standard input is empty", "before the pipe")
+
 	// A job may give both commands one request ID.
 	first := s.sign("--request-id job-1-of-the-signer", 0xA1)
 	s.says(0, companyInstall+" --request-id job-1-of-the-signer", pemText(first), `Installed the company CA A1, which "Example Issuing CA"`,
@@ -112,18 +114,22 @@ func TestWarningsOfAnInstallation(t *testing.T) {
 	s.must("zone create --identity-dns www.shop.example.org test", "")
 	narrow := func(c *x509.Certificate) { c.PermittedDNSDomains = []string{"shop.example.org"} }
 	s.says(0, companyInstall, pemText(s.sign("--dns example.org", 2, narrow)),
-		"narrower than requested: it is for shop.example.org, and the request was for example.org", "of zone prod and .* of zone test overlap")
+		"narrower than requested: it is for shop.example.org, and the request was for example.org",
+		"of zone prod and .* of zone test overlap")
 
 	longer := func(c *x509.Certificate) { c.NotAfter = time.Now().AddDate(20, 0, 0) }
-	s.says(0, companyInstall+" --overlap 20d", pemText(s.sign("--dns example.net", 3, longer)), "warning: the earlier CA is valid only until",
-		"warning: a CA above the company CA expires first", "warning: these zones lose names: prod .*, test", "warning: these services lose names: web")
+	s.says(0, companyInstall+" --overlap 20d", pemText(s.sign("--dns example.net", 3, longer)),
+		"warning: the earlier CA is valid only until",
+		"warning: a CA above the company CA expires first",
+		"warning: these zones lose names: prod .*, test", "warning: these services lose names: web")
 	s.says(2, "identity company rm", "", "would lose .*: web") // The earlier CA still signs for it.
 
 	c := api.Clone(s.store.View().Cluster())
 	c.CompanyCa.Issuers[1].Exposure = api.CompanyExposure_COMPANY_EXPOSURE_STOLEN
 	storetest.Propose(t, s.store, store.Put(c, c.Meta.Version))
 	s.company = companytest.New(t, time.Now(), func(root, _ *x509.Certificate) { root.Subject.CommonName = "Odd\x1b[2J" })
-	s.says(0, companyInstall, pemText(s.sign("", 4)[:2]), "`wardenctl identity company revoked 02`", "!revoked 0[134]", "lacks .*Odd", "!\x1b")
+	s.says(0, companyInstall, pemText(s.sign("", 4)[:2]),
+		"`wardenctl identity company revoked 02`", "!revoked 0[134]", "lacks .*Odd", "!\x1b")
 	s.lie.Store(new(func(reply any) {
 		if st, isStatus := reply.(*api.IdentityStatusReply); isStatus {
 			st.CompanyCa.Newest().SignedBy, st.CompanyCa.Newest().Limits.Domains = "Odd\x1b[2J", []string{"\x1b[2J"}

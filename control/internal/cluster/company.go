@@ -57,13 +57,15 @@ func changeCompanyCA(ctx context.Context, s *core.Call, r *api.UpdateClusterRequ
 // evictionUnfinished refuses a new key while a removed manager may still be a member of raft, and
 // would get the key through the log.
 func evictionUnfinished() error {
-	return warden.Hint(warden.Errorf(warden.CodeConflict, "", "a removed manager could learn the new key, because its removal is not finished"),
+	return warden.Hint(warden.Errorf(warden.CodeConflict, "",
+		"a removed manager could learn the new key, because its removal is not finished"),
 		"try again in a moment; if the refusal stays, restart the leader's daemon, so that the next leader replaces the cluster's keys")
 }
 
 // commitCompany commits what plan changes, with the action for the audit log. tell writes the notes
 // and warnings of the reply. plan does not run if the request is known to have had its effect.
-func commitCompany(ctx context.Context, s *core.Call, op, action string, tell func(*companyReport), plan companyPlan) (*api.ChangeReply, error) {
+func commitCompany(ctx context.Context, s *core.Call, op, action string,
+	tell func(*companyReport), plan companyPlan) (*api.ChangeReply, error) {
 	var told companyReport
 	reply, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		c, now := api.Clone(v.Cluster()), time.Now()

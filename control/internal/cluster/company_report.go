@@ -66,8 +66,8 @@ func (r *companyReport) installed() {
 	r.tellNames(r.before.Newest().GetLimits(), newest.Limits)
 	for _, issuer := range r.after.Issuers {
 		if issuer != newest && issuer.Exposure != api.CompanyExposure_COMPANY_EXPOSURE_NONE {
-			r.note("The key of the earlier CA %s is exposed. Once the tasks serve their new certificates, have %q revoke that CA, "+
-				"and then run `wardenctl identity company revoked %[1]s`.", issuer.Serial, issuer.SignedBy)
+			r.note("The key of the earlier CA %s is exposed. Once the tasks serve their new certificates, "+
+				"have the company revoke that CA, and then run `wardenctl identity company revoked %[1]s`.", issuer.Serial)
 		}
 	}
 }

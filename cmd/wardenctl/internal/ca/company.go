@@ -106,7 +106,8 @@ Clients that check revocation need the new CA's list before it signs. Give them 
 		Args:              opt.Takes(1, -1),
 		ValidArgsFunction: opt.FileNames,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			// The files are read first, so that the wait for a signer does not count against --timeout.
+			// The files are read first, so that the wait for a signer does not count against
+			// --timeout.
 			certs, err := readCertificatesWith(c.ReadInput, args)
 			if err != nil {
 				return err
@@ -138,7 +139,8 @@ Warden checks nothing, and records your word in the audit log.
 		Example: "  wardenctl identity company revoked 5A1F09C3",
 		Args:    opt.Takes(1, 1),
 		ValidArgsFunction: c.Completing(func(ctx context.Context, d *cli.Daemon, _ string) (serials []string) {
-			st, _ := d.Control.IdentityStatus(ctx, &api.IdentityStatusRequest{}) // An error means no completions.
+			// An error means no completions.
+			st, _ := d.Control.IdentityStatus(ctx, &api.IdentityStatusRequest{})
 			signing := st.GetCompanyCa().Signing(time.Now().UnixNano())
 			for _, issuer := range st.GetCompanyCa().GetIssuers() {
 				if issuer != signing {

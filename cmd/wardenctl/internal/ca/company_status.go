@@ -72,7 +72,8 @@ may have, and that of a CA which waits for the end of an overlap. Fetch it after
 			}
 			listed := slices.DeleteFunc(st.GetCompanyCa().GetIssuers(), func(i *api.CompanyIssuer) bool { return len(i.GetCrl()) == 0 })
 			if len(listed) == 0 {
-				return warden.Hint(warden.Errorf(warden.CodeNotFound, "reading the revocation lists", "the cluster has no company CA"), howToRequest)
+				return warden.Hint(warden.Errorf(warden.CodeNotFound, "reading the revocation lists", "the cluster has no company CA"),
+					howToRequest)
 			}
 			// Some programs read only one list and then close the pipe. So the newest list comes
 			// first, and all are written at once.

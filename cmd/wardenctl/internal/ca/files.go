@@ -119,14 +119,23 @@ func readCertificatesWith(read func(op, path string, limit int) ([]byte, error),
 		}
 		certs, err := pemfile.Certificates(data)
 		if clear(data); err != nil { // a key may be in the same file
-			if path == "-" {
-				path = "standard input"
-			}
-			return nil, warden.Wrap(path, err)
+			return nil, aboutInput(path, len(data), err)
 		}
 		all = append(all, slices.DeleteFunc(certs, func(c *x509.Certificate) bool { return slices.ContainsFunc(all, c.Equal) })...)
 	}
 	return all, nil
+}
+
+// aboutInput adds the name of a file to the error about its content, which has size bytes.
+func aboutInput(path string, size int, err error) error {
+	switch {
+	case path != "-":
+		return warden.Wrap(path, err)
+	case size == 0:
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "standard input is empty"),
+			"see why the command before the pipe has printed nothing")
+	}
+	return warden.Wrap("standard input", err)
 }
 
 // withNewRoot creates a root, saves it durably in the --root-out file, and only then calls use. It

@@ -121,7 +121,8 @@ func howToSet(c settings.Change) (remarks []string) {
 	return remarks
 }
 
-// howToGetCompanyCA continues a remark with the commands that give the cluster the file's company CA.
+// howToGetCompanyCA continues a remark with the commands that give the cluster the file's company
+// CA.
 func howToGetCompanyCA(c settings.Change) string {
 	if flags := c.CompanyFlags(); len(flags) > 0 {
 		return ", or have the output of " + command(append([]string{"identity", "company", "csr"}, flags...)...) +
