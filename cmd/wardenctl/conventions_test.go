@@ -23,7 +23,7 @@ import (
 // These tests hold every command to the conventions in docs/reference/values.md. The flag --pretty
 // is covered by TestNoInspectOrListControlsTheTerminal.
 
-// exceptions says why a command lacks a flag that its like have.
+// exceptions says why a command lacks a flag or a sibling that its like have.
 var exceptions = map[string]string{
 	"backup recipient ls --zone": "recipients belong to the cluster",
 	"oidc ls --zone":             "issuers belong to the cluster",
@@ -32,6 +32,7 @@ var exceptions = map[string]string{
 	"audit ls --filter":          "it has a flag for each filter",
 	"context ls --filter":        "a machine has few contexts, and Docker's list has no filter either",
 	"image ls --filter":          "--node and --zone choose the nodes to ask",
+	"identity company rm ls":     "a cluster has one company CA, which `identity company` shows",
 	"dashboard --format":         "it serves a page",
 	"node report --format":       "it prints a saved text",
 	"service logs --format":      "it passes on what tasks wrote",
@@ -84,7 +85,9 @@ func TestLikeCommandsHaveLikeFlags(t *testing.T) {
 			}
 		}
 		for _, sibling := range map[string][]string{"ls": {"list"}, "rm": {"remove", "ls"}, "revoke": {"rm"}, "inspect": {"ls"}}[cmd.Name()] {
-			if found, _, _ := cmd.Parent().Find([]string{sibling}); found == cmd.Parent() {
+			found, _, _ := cmd.Parent().Find([]string{sibling})
+			key := words + " " + sibling
+			if lacking[key] = found == cmd.Parent(); lacking[key] && exceptions[key] == "" {
 				t.Errorf("`%s` has no `%s` beside it", words, sibling)
 			}
 		}

@@ -123,7 +123,8 @@ func (r *companyReport) tellNames(old, limits *api.CompanyLimits) {
 		nameclash.OfCompany(r.v.Zones(), limits))
 	domain := strings.TrimPrefix(limits.Domains[0], ".")
 	if len(zones) == 0 {
-		r.note("No zone allows such a name yet. Allow them with `wardenctl zone update --identity-dns-add '*.%s' ZONE`.", domain)
+		r.note("No zone allows such a name yet. "+
+			"`wardenctl zone update --identity-dns-add '*.%s' ZONE` allows them for every service of a zone.", domain)
 	}
 	if len(services) == 0 {
 		r.note("No service has such a name yet. Add one with `wardenctl service update --identity-dns-add www.%s SERVICE`.", domain)
