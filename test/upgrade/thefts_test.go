@@ -34,6 +34,7 @@ func TestUpgradeWithStolenValues(t *testing.T) {
 		c.well(m[0], 3)
 	}
 	c.electNewManager(3)
+	c.refusesCompanyCA()
 	m[0].Tool = ""
 	deploys["w3"] = c.robStack("w3")
 	awaitSameRecords(t, m[0].Sock, m[2].Sock, api.Kind_KIND_OPERATOR)
@@ -42,6 +43,7 @@ func TestUpgradeWithStolenValues(t *testing.T) {
 
 	c.restart(m[2], "")
 	testcluster.AwaitOutput(t, m[0], "raise apply version", "audit", "ls", "--format", "{{.Action}}")
+	testcluster.AwaitSuccess(t, m[0], companyRequest...)
 	for node, deploy := range deploys { // Both were evicted under the old rules.
 		testcluster.AwaitOutput(t, m[0], "a thief can still use an old value of secret "+node+"_pw, stolen from "+node, "status")
 		// The leader makes the fingerprints a moment after it has raised the apply version.
