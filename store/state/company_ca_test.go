@@ -34,9 +34,10 @@ func (w *world) changeCompanyCA(change func(*api.CompanyCA)) *api.Operation {
 	})
 }
 
-// installCompanyCA installs a CA, and leaves a request for the next one.
+// installCompanyCA finishes all evictions, installs a CA, and leaves a request for the next one.
 func (w *world) installCompanyCA(serial string, overlap time.Duration) {
 	w.t.Helper()
+	w.ok(put(w.s.View().Cluster(), func(c *api.Cluster) { c.RotatedIndex = w.s.View().ManagerEvicted() }))
 	w.ok(w.changeCompanyCA(func(c *api.CompanyCA) {
 		c.Issuers = append(c.Issuers, storetest.CompanyIssuer(serial, w.now+int64(overlap)))
 		c.Request = storetest.CompanyRequest()
@@ -160,6 +161,16 @@ func TestRemovedManagerExposesCompanyCA(t *testing.T) {
 	w.wantExposures("the late mark of m3", true, stolenCA, stolenCA, unexposed)
 	w.ok(removalOf(m4, true)...)
 	w.wantExposures("the theft of m4", false, stolenCA, stolenCA, stolenCA)
+}
+
+func TestNoCompanyRequestDuringAnEviction(t *testing.T) {
+	w := newWorld(t)
+	m2 := w.furtherManager("m2")
+	planned := w.changeCompanyCA(func(c *api.CompanyCA) { c.Request = storetest.CompanyRequest() })
+	w.ok(removalOf(m2, true)...)
+	if r := w.apply(planned); !strings.Contains(r.Text, "could learn the key") {
+		t.Errorf("a first request that was planned before the removal = %q, want a refusal", r.Text)
+	}
 }
 
 func TestCompanyExposureNeverDecreases(t *testing.T) {

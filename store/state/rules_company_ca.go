@@ -1,6 +1,7 @@
 package state
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"strings"
@@ -30,6 +31,14 @@ func ruleCompanyCA(x *tx, old, next *api.Cluster) error {
 	}
 	if err := checkCompanyCA(company); err != nil {
 		return warden.Wrap("the company CA", err)
+	}
+	// The request may have been planned before a removal that has left the record unchanged.
+	if r := company.Request; r != nil && !bytes.Equal(r.Csr, old.GetCompanyCa().GetRequest().GetCsr()) {
+		for t := range every[*api.Tombstone](x.txn, api.Kind_KIND_TOMBSTONE) {
+			if next.HasKeysKnownTo(t) {
+				return warden.Errorf(warden.CodeConflict, "", "a removed manager could learn the key of the request for a company CA")
+			}
+		}
 	}
 	for _, issuer := range company.Issuers {
 		was := old.GetCompanyCa().Find(issuer)

@@ -51,11 +51,7 @@ func newValue(v *store.View, op string, next *api.Secret, data []byte, asked *ap
 	return recipe.Generate(next.Recipe), nil
 }
 
-// EvictionPending reports whether the keys that an evicted manager knows are still in use. A
-// manager that a recovery has left behind does not count, because that manager has left raft
-// already.
+// EvictionPending reports whether the keys that an evicted manager knows are still in use.
 func EvictionPending(v *store.View) bool {
-	return slices.ContainsFunc(v.Tombstones(), func(t *api.Tombstone) bool {
-		return t.WasManager && !t.LeftBehind && t.GetMeta().GetIndex() > v.Cluster().GetRotatedIndex()
-	})
+	return slices.ContainsFunc(v.Tombstones(), v.Cluster().HasKeysKnownTo)
 }
