@@ -204,6 +204,9 @@ func FormatSkew(d time.Duration) string {
 	return d.String() + " ahead of"
 }
 
+// FormatNanos is FormatTime for a time in Unix nanoseconds.
+func FormatNanos(ns int64) string { return FormatTime(time.Unix(0, ns)) }
+
 // Nanos is like t.UnixNano, but saturates for times after the year 2262 instead of overflowing. Use
 // it for times from outside: a certificate without an expiry has the year 9999.
 func Nanos(t time.Time) int64 { return int64(t.Sub(time.Unix(0, 0))) }

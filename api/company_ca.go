@@ -26,6 +26,18 @@ func (c *CompanyCA) Newest() *CompanyIssuer {
 	return nil
 }
 
+// NextStart returns the first time after now at which a CA begins to sign, or 0. Nothing is
+// committed at that moment, so whoever depends on it needs a timer. c may be nil.
+func (c *CompanyCA) NextStart(now int64) (next int64) {
+	for _, issuer := range c.GetIssuers() {
+		waits := issuer.Active() && issuer.SignsFromNs > now
+		if waits && (next == 0 || issuer.SignsFromNs < next) {
+			next = issuer.SignsFromNs
+		}
+	}
+	return next
+}
+
 // Find returns c's entry for the CA that issuer describes, or nil. The serial alone does not name a
 // CA, because a company may use the serial of an expired CA again. c may be nil.
 func (c *CompanyCA) Find(issuer *CompanyIssuer) *CompanyIssuer {

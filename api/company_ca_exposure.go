@@ -3,7 +3,6 @@ package api
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"warden"
 )
@@ -22,7 +21,7 @@ func (c *CompanyCA) Unexpired(now int64) (valid []*CompanyIssuer) {
 // Text names the CA for people, with what the company needs to know for its revocation.
 func (i *CompanyIssuer) Text() string {
 	return fmt.Sprintf("the company CA with the serial %s (signed by %q, valid until %s)",
-		i.GetSerial(), i.GetSignedBy(), warden.FormatTime(time.Unix(0, i.GetNotAfterNs())))
+		i.GetSerial(), i.GetSignedBy(), warden.FormatNanos(i.GetNotAfterNs()))
 }
 
 // KnownTo reports whether the host of the removed node may have the CA's key. The removal of a

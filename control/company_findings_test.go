@@ -156,14 +156,6 @@ func TestHeldRestartsOfCompanyTasks(t *testing.T) {
 	wantText(t, "the list", w.stolen("dana"), "against cache.1, cache.2, which may still trust it")
 }
 
-func TestACompanyCertificateIsNotSaidToHaveLeftTheBundle(t *testing.T) {
-	w := newCompanyCache(t, func(s *api.Service, tasks []*api.Task) {
-		tasks[0].Status.Reloading = &api.Reloading{ReadExpiresNs: 1, ReadIssuer: []byte("gone")}
-	})
-	w.setCompanyCAs(storetest.CompanyIssuer("0A", time.Now().UnixNano()))
-	wantText(t, "the findings", w.aboutCache("dana"), "belongs to an SVID whose CA has left the bundle")
-}
-
 func TestZonesWarnOfOverlappingNames(t *testing.T) {
 	w := newStaffed(t)
 	warnings := func(patterns ...string) []string {

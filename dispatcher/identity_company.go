@@ -83,13 +83,10 @@ func (s *svids) openCompany(c *api.Cluster, issuer *api.CompanyIssuer) (*identit
 }
 
 // untilOverlapEnds returns the time from now until another company CA signs, but at most
-// identifyPeriod. Nothing is committed at that moment, so no news announces it.
+// identifyPeriod.
 func untilOverlapEnds(company *api.CompanyCA, now int64) time.Duration {
-	wait := identifyPeriod
-	for _, issuer := range company.GetIssuers() {
-		if issuer.Active() && issuer.SignsFromNs > now {
-			wait = min(wait, time.Duration(issuer.SignsFromNs-now))
-		}
+	if next := company.NextStart(now); next != 0 {
+		return min(time.Duration(next-now), identifyPeriod)
 	}
-	return wait
+	return identifyPeriod
 }

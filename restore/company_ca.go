@@ -137,7 +137,7 @@ func (r *restorer) warnOfCompanyCA(company *api.CompanyCA) {
 	if r.Later.Signed.IsZero() {
 		add("without an export of the audit log, the restore knows no company CA that was installed after %s. "+
 			"Ask the company to look up and revoke each CA that it has signed for this cluster since then, or that was never installed",
-			warden.FormatTime(time.Unix(0, r.backup.Time())))
+			warden.FormatNanos(r.backup.Time()))
 	} else {
 		add("ask the company to revoke each CA of this cluster that was never installed, or that it has signed after the export's end at %s",
 			warden.FormatTime(r.Later.Signed))

@@ -1,7 +1,6 @@
 package authority
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -40,11 +39,11 @@ func ReportCompany(r report.Status, v *store.View, now time.Time) {
 func reportCompanyExposed(r report.Status, company *api.CompanyCA, now time.Time) {
 	var found finding.List
 	var stolen []string
-	for _, issuer := range slices.Backward(company.Issuers) {
-		if issuer.Exposure == api.CompanyExposure_COMPANY_EXPOSURE_NONE || issuer.NotAfterNs < now.UnixNano() {
+	for _, issuer := range company.Unexpired(now.UnixNano()) {
+		if issuer.Exposure == api.CompanyExposure_COMPANY_EXPOSURE_NONE {
 			continue
 		}
-		what, step := describeCompanyCA(issuer), howToEndExposure(company, issuer, now)
+		what, step := issuer.Text(), howToEndExposure(company, issuer, now)
 		if issuer.Exposure == api.CompanyExposure_COMPANY_EXPOSURE_REMOVED {
 			found.Add(finding.CompanyKnown, what, step)
 		} else {
@@ -57,15 +56,6 @@ func reportCompanyExposed(r report.Status, company *api.CompanyCA, now time.Time
 	r.Join(found.First(report.ProblemsMax, further))
 }
 
-// describeCompanyCA says what the company needs to know for a revocation.
-func describeCompanyCA(issuer *api.CompanyIssuer) string {
-	signer := ""
-	if issuer.SignedBy != "" { // A restore may know only the serial and the expiry.
-		signer = fmt.Sprintf("signed by %q, ", issuer.SignedBy)
-	}
-	return fmt.Sprintf("the company CA with the serial %s (%svalid until %s)", issuer.Serial, signer, formatNanos(issuer.NotAfterNs))
-}
-
 // howToEndExposure returns the steps that are left until an exposed CA is revoked.
 func howToEndExposure(company *api.CompanyCA, issuer *api.CompanyIssuer, now time.Time) string {
 	revoke := "let the company revoke it, and run `wardenctl identity company revoked " + issuer.Serial + "`"
@@ -73,7 +63,7 @@ func howToEndExposure(company *api.CompanyCA, issuer *api.CompanyIssuer, now tim
 	case company.Newest():
 		return "replace it, beginning with `wardenctl identity company csr`. Then " + revoke
 	case company.Signing(now.UnixNano()):
-		return "wait until it stops signing at " + formatNanos(handover(company, issuer)) + ". Then " + revoke
+		return "wait until it stops signing at " + warden.FormatNanos(handover(company, issuer)) + ". Then " + revoke
 	}
 	return revoke
 }
@@ -113,7 +103,7 @@ func companyGap(company *api.CompanyCA, now time.Time) (found finding.List) {
 	}
 	if at := handover(company, signing); at > signing.ChainNotAfterNs {
 		found.Add(finding.CompanyExpires, signing.Serial, companyEnding(signing, now),
-			"Its successor signs only from "+formatNanos(at)+". "+
+			"Its successor signs only from "+warden.FormatNanos(at)+". "+
 				"Install the newest CA again without an overlap: `wardenctl identity company install FILE`")
 	}
 	return found
@@ -140,5 +130,3 @@ func companyOldNodes(v *store.View, tasks []*api.Task) (found finding.List) {
 	found.Add(finding.CompanyOldNodes, slices.Sorted(maps.Keys(services)), slices.Sorted(maps.Keys(hosts)))
 	return found
 }
-
-func formatNanos(ns int64) string { return warden.FormatTime(time.Unix(0, ns)) }

@@ -124,12 +124,7 @@ func (f *serviceFiles) unreadSVID(v *store.View, now time.Time) (found finding.L
 	expires := time.Unix(0, first.Status.Reloading.ReadExpiresNs)
 	fate, isUrgent := ending(expires, now), firstfiles.AboutToExpire(expires.Sub(now), lifetime(v, first))
 	if hasLeft(v.Cluster().GetWorkloadCa(), first.Status.Reloading.ReadIssuer) {
-		origin := "is from a CA that has left the bundle"
-		if firstfiles.GetsCompanyCert(v.Cluster(), zoneOf(v, first), first, now.UnixNano()) {
-			// The node does not say which of the two certificates the program reads.
-			origin = "belongs to an SVID whose CA has left the bundle"
-		}
-		fate, isUrgent = origin+", and "+fate, true
+		fate, isUrgent = "is from a CA that has left the bundle, and "+fate, true
 	}
 	switch names, how := taskNames(tasks), f.howToFollow(wasTold); {
 	case !wasTold:

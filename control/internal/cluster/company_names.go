@@ -3,12 +3,10 @@ package cluster
 import (
 	"maps"
 	"slices"
-	"strings"
 
 	"warden/api"
 	"warden/control/internal/report"
 	"warden/internal/keys/companyleaf"
-	"warden/internal/subdomain"
 	"warden/store"
 )
 
@@ -49,22 +47,12 @@ func zonePatterns(v *store.View, limits *api.CompanyLimits) namesOf {
 	found := namesOf{}
 	for _, z := range v.Zones() {
 		for _, pattern := range z.GetTaskPolicy().Values().IdentityDNS {
-			if z.Guard == nil && reaches(pattern, limits) {
+			if z.Guard == nil && companyleaf.Reaches(limits, pattern) {
 				found[z.Name] = append(found[z.Name], pattern)
 			}
 		}
 	}
 	return found
-}
-
-// reaches reports whether a zone's pattern matches a name within the limits.
-func reaches(pattern string, limits *api.CompanyLimits) bool {
-	below, isWildcard := strings.CutPrefix(pattern, "*")
-	if !isWildcard {
-		return companyleaf.Allows(limits, pattern)
-	}
-	common := subdomain.Common([]string{below}, limits.GetDomains())
-	return slices.ContainsFunc(common, func(domain string) bool { return companyleaf.Allows(limits, domain) })
 }
 
 // without returns the names that other lacks.

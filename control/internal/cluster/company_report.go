@@ -33,8 +33,6 @@ func (r *companyReport) warn(format string, args ...any) {
 	r.warnings = append(r.warnings, fmt.Sprintf(format, args...))
 }
 
-func moment(ns int64) string { return warden.FormatTime(time.Unix(0, ns)) }
-
 // requested is the entry for a request.
 func (r *companyReport) requested() {
 	old, waiting := r.before.GetRequest(), r.after.GetRequest()
@@ -60,7 +58,7 @@ func (r *companyReport) installed() {
 		verb = "The cluster already has the company CA"
 	}
 	r.note("%s %s, which %q has signed.", verb, newest.Serial, newest.SignedBy)
-	r.note("It is valid for %s until %s.", newest.Limits.Text(), moment(newest.ChainNotAfterNs))
+	r.note("It is valid for %s until %s.", newest.Limits.Text(), warden.FormatNanos(newest.ChainNotAfterNs))
 	r.tellStart(newest)
 	r.tellChain(newest)
 	r.tellNames(r.before.Newest().GetLimits(), newest.Limits)
@@ -80,14 +78,14 @@ func (r *companyReport) tellStart(newest *api.CompanyIssuer) {
 	}
 	earlier := r.after.Signing(newest.SignsFromNs - 1)
 	if earlier == nil {
-		r.note("It signs from %s. No CA signs until then.", moment(newest.SignsFromNs))
+		r.note("It signs from %s. No CA signs until then.", warden.FormatNanos(newest.SignsFromNs))
 		return
 	}
 	r.note("It signs from %s, and the CA %s signs until then. Give clients that check revocation the new output of "+
-		"`wardenctl identity company crl` in time.", moment(newest.SignsFromNs), earlier.Serial)
+		"`wardenctl identity company crl` in time.", warden.FormatNanos(newest.SignsFromNs), earlier.Serial)
 	if earlier.ChainNotAfterNs < newest.SignsFromNs {
 		r.warn("the earlier CA is valid only until %s, so clients refuse the tasks from then until the overlap ends; "+
-			"repeat the installation with a shorter --overlap", moment(earlier.ChainNotAfterNs))
+			"repeat the installation with a shorter --overlap", warden.FormatNanos(earlier.ChainNotAfterNs))
 	}
 }
 
@@ -101,7 +99,7 @@ func (r *companyReport) tellChain(newest *api.CompanyIssuer) {
 	}
 	if newest.ChainNotAfterNs < newest.NotAfterNs {
 		r.warn("a CA above the company CA expires first, so the tasks' certificates end at %s and not at %s",
-			moment(newest.ChainNotAfterNs), moment(newest.NotAfterNs))
+			warden.FormatNanos(newest.ChainNotAfterNs), warden.FormatNanos(newest.NotAfterNs))
 	}
 	top, err := ca.ParseChain(newest.Chain[len(newest.Chain)-1:])
 	if err == nil && !ca.SelfSigned(top[0]) {
@@ -142,7 +140,7 @@ func (r *companyReport) revoked() {
 		r.note("The cluster has forgotten the company CA %s.", issuer.Serial)
 		if end := r.leavesEnd(issuer, all[i+1:]); end > r.now {
 			r.warn("tasks may serve certificates of the CA %s until %s, if their nodes are cut off or their programs have not "+
-				"loaded the new files; clients that check revocation refuse those tasks", issuer.Serial, moment(end))
+				"loaded the new files; clients that check revocation refuse those tasks", issuer.Serial, warden.FormatNanos(end))
 		}
 	}
 	if len(r.notes) == 0 {

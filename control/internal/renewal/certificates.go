@@ -3,6 +3,7 @@ package renewal
 import (
 	"slices"
 
+	"warden"
 	"warden/api"
 	"warden/clusterhealth"
 	"warden/control/internal/secrets"
@@ -67,9 +68,9 @@ func (d *Describer) expiring(s *api.Secret) (found finding.List) {
 		if end-d.now > int64(clusterhealth.SecretWarning(u.version)) {
 			continue
 		}
-		what := "expires at " + moment(end)
+		what := "expires at " + warden.FormatNanos(end)
 		if end <= d.now {
-			what = "expired at " + moment(end)
+			what = "expired at " + warden.FormatNanos(end)
 		}
 		slices.Sort(u.asking)
 		slices.Sort(u.holding)

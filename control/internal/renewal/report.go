@@ -84,7 +84,7 @@ func (d *Describer) Findings() finding.List {
 	}
 	for _, s := range d.v.Secrets() {
 		if due := secretDue(d.v, s); d.late(due) {
-			found.Add(finding.RotationLate, s.Name, moment(due))
+			found.Add(finding.RotationLate, s.Name, warden.FormatNanos(due))
 		}
 		expiring.Join(d.expiring(s))
 	}
@@ -107,20 +107,20 @@ func (d *Describer) trouble(s *api.Service) *api.Finding {
 	case rounds.VolumeRestored && rounds.Settled() && s.Spec.Task.Makes != nil:
 		return finding.OldPasswords.New(name, s.Spec.Task.Makes.Secrets[0])
 	case s.Spec.Suspended() && scheduled != 0 && scheduled <= d.now:
-		return waits("it is scaled to 0, so no round begins; the round that was due at "+moment(scheduled)+
+		return waits("it is scaled to 0, so no round begins; the round that was due at "+warden.FormatNanos(scheduled)+
 			" begins as soon as you scale the job up", !rounds.Settled())
 	case s.Spec.Suspended():
 		return waits("it is scaled to 0, so no round begins", !rounds.Settled())
 	// A job whose rounds keep reaching their limit is described by its failures.
 	case r.Running && (d.late(scheduled) || rounds.Prompt && d.late(rounds.AskedNs)) && (rounds.Failures == 0 || s.Spec.Task.Timeout() == 0):
-		return finding.RoundHangs.New(name, moment(rounds.BegunNs), howRoundEnds(s, scheduled))
+		return finding.RoundHangs.New(name, warden.FormatNanos(rounds.BegunNs), howRoundEnds(s, scheduled))
 	case rounds.Failures > 0:
 		which, why := "round has", rounds.Message
 		if rounds.Failures > 1 {
 			which = fmt.Sprintf("%d rounds have", rounds.Failures)
 		}
 		if !r.Running && r.DueNs > d.now {
-			why += "; the next one is due at " + moment(r.DueNs)
+			why += "; the next one is due at " + warden.FormatNanos(r.DueNs)
 		}
 		if len(r.HeldBy) > 0 {
 			return finding.RoundFailed.New(name, which, why+"; the next one "+api.HeldText(name, r.HeldBy))
@@ -129,7 +129,7 @@ func (d *Describer) trouble(s *api.Service) *api.Finding {
 	case len(r.HeldBy) > 0:
 		return waits("its round "+api.HeldText(name, r.HeldBy), d.late(r.DueNs) || rounds.Cause == api.RoundCause_ROUND_CAUSE_EVICTION)
 	case !r.Running && d.late(r.DueNs):
-		return finding.RoundLate.New(name, "its round was due at "+moment(r.DueNs)+", and has not begun; the leader's log says why")
+		return finding.RoundLate.New(name, "its round was due at "+warden.FormatNanos(r.DueNs)+", and has not begun; the leader's log says why")
 	case rounds.Cause == api.RoundCause_ROUND_CAUSE_RESTORE && s.Spec.Task.Makes.GetSeed() != "" && !d.v.Held():
 		return finding.RoundsAfterRestore.New(name)
 	}
@@ -139,7 +139,7 @@ func (d *Describer) trouble(s *api.Service) *api.Finding {
 // howRoundEnds says what ends an open round. The next one was scheduled for the time due.
 func howRoundEnds(s *api.Service, due int64) string {
 	if limit := s.Spec.Task.Timeout(); limit != 0 {
-		return "its time limit ends at " + moment(s.Rounds.BegunNs+int64(limit))
+		return "its time limit ends at " + warden.FormatNanos(s.Rounds.BegunNs+int64(limit))
 	}
 	// The proposed limit is one period of the schedule.
 	next, _ := scheduleDue(&api.Service{Spec: s.Spec, Rounds: &api.Rounds{BegunNs: due}})
@@ -159,7 +159,7 @@ func Suspension(old, next *api.Service, now time.Time) []string {
 	// The round may have begun since the change, so the old record says what was missed.
 	rounds := old.GetRounds().Respecified(old.Spec, next.Spec, now.UnixNano())
 	if due, _ := scheduleDue(&api.Service{Spec: next.Spec, Rounds: rounds}); due != 0 && due < now.UnixNano() {
-		return []string{"job " + next.Spec.Name + " has missed the round that was due at " + moment(due) + ", so it runs once now"}
+		return []string{"job " + next.Spec.Name + " has missed the round that was due at " + warden.FormatNanos(due) + ", so it runs once now"}
 	}
 	return nil
 }
@@ -168,8 +168,6 @@ func Suspension(old, next *api.Service, now time.Time) []string {
 func (d *Describer) late(due int64) bool {
 	return due != 0 && d.now-due > int64(lateAfter) && !d.v.Held()
 }
-
-func moment(ns int64) string { return warden.FormatTime(time.Unix(0, ns)) }
 
 // AddFacts adds the statistics of renewals to f. It makes one pass over the secrets.
 func AddFacts(f *api.ClusterFacts, v *store.View) {

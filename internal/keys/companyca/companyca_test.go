@@ -178,6 +178,15 @@ func TestInstallTakesAnyOrderAndCanBeRepeated(t *testing.T) {
 	f.wantError(err, warden.CodeTooLarge, "the limit is 64")
 }
 
+func TestTheSignersNameStaysText(t *testing.T) {
+	f := newFixture(t)
+	f.company = companytest.New(t, f.now, func(_, issuing *x509.Certificate) { issuing.Subject.CommonName = "Müller\x1b[2J\nCA" })
+	f.install(f.signed(1, day), 0)
+	if got, want := f.c.CompanyCa.Newest().SignedBy, `Müller\x1b[2J\nCA`; got != want {
+		t.Errorf("SignedBy = %q, want %q", got, want)
+	}
+}
+
 func TestTheListLastsAsLongAsTheCA(t *testing.T) {
 	f := newFixture(t)
 	certs := f.signed(1, 400*day)

@@ -6,6 +6,8 @@ import (
 	"crypto"
 	"crypto/x509"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -133,7 +135,7 @@ func complete(issuer *api.CompanyIssuer, cert *x509.Certificate, key crypto.Sign
 		return err
 	}
 	issuer.Serial = serialText(cert.SerialNumber)
-	issuer.SignedBy = warden.Clip(cmp.Or(cert.Issuer.CommonName, cert.Issuer.String()))
+	issuer.SignedBy = signerOf(cert)
 	issuer.NotAfterNs, issuer.ChainNotAfterNs = warden.Nanos(cert.NotAfter), warden.Nanos(authority.NotAfter)
 	limits := authority.Limits
 	issuer.Limits = &api.CompanyLimits{Domains: limits.Domains, ExcludedDomains: limits.Excluded, ClientAuth: limits.ClientAuth}
@@ -141,6 +143,15 @@ func complete(issuer *api.CompanyIssuer, cert *x509.Certificate, key crypto.Sign
 		issuer.Crl, err = authority.CRL(now)
 	}
 	return err
+}
+
+// signerOf returns the name of the certificate's issuer, with escape codes for what is invisible.
+func signerOf(cert *x509.Certificate) string {
+	name := cmp.Or(cert.Issuer.CommonName, cert.Issuer.String())
+	if !warden.Printable(name) {
+		name = strings.Trim(strconv.Quote(name), `"`)
+	}
+	return warden.Clip(name)
 }
 
 // reinstall replaces the installed CA by the result of its repeated installation.
@@ -162,7 +173,7 @@ func reinstall(installed, again *api.CompanyIssuer, signsFrom, now int64) (chang
 func add(company *api.CompanyCA, issuer *api.CompanyIssuer, now time.Time) error {
 	if issuer.SignsFromNs >= issuer.ChainNotAfterNs {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the chain expires at %s, before the overlap ends",
-			warden.FormatTime(time.Unix(0, issuer.ChainNotAfterNs))), "give a shorter --overlap")
+			warden.FormatNanos(issuer.ChainNotAfterNs)), "give a shorter --overlap")
 	}
 	company.Issuers = append(company.Issuers, issuer)
 	company.Request = nil

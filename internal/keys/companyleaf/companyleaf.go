@@ -3,6 +3,9 @@
 package companyleaf
 
 import (
+	"slices"
+	"strings"
+
 	"warden/api"
 	"warden/internal/network/servicehost"
 	"warden/internal/subdomain"
@@ -20,14 +23,24 @@ func Names(limits *api.CompanyLimits, zone *api.Zone, spec *api.TaskSpec) (names
 	}
 	policy := zone.GetTaskPolicy().Values()
 	for _, name := range asked {
-		if Allows(limits, name) && policy.AllowsIdentityDNS(name) && !servicehost.Reserved(name) {
+		if allows(limits, name) && policy.AllowsIdentityDNS(name) && !servicehost.Reserved(name) {
 			names = append(names, name)
 		}
 	}
 	return names
 }
 
-// Allows reports whether a CA with the limits may certify the DNS name.
-func Allows(limits *api.CompanyLimits, name string) bool {
+// Reaches reports whether a CA with the limits may certify some name of a zone's pattern.
+func Reaches(limits *api.CompanyLimits, pattern string) bool {
+	below, isWildcard := strings.CutPrefix(pattern, "*")
+	if !isWildcard {
+		return allows(limits, pattern)
+	}
+	common := subdomain.Common([]string{below}, limits.GetDomains())
+	return slices.ContainsFunc(common, func(domain string) bool { return allows(limits, domain) })
+}
+
+// allows reports whether a CA with the limits may certify the DNS name.
+func allows(limits *api.CompanyLimits, name string) bool {
 	return subdomain.Within(name, limits.GetDomains()...) && !subdomain.Within(name, limits.GetExcludedDomains()...)
 }

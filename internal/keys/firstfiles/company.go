@@ -40,14 +40,3 @@ func Pace(c *api.Cluster, zone *api.Zone, s *api.Service, t *api.Task, now int64
 	need, next = judgeAge(t, c.SVIDLifetime(zone), now)
 	return max(need, Due), next
 }
-
-// orOverlapEnd returns the earlier of next and the end of an overlap of company CAs after now. 0
-// stands for no time.
-func orOverlapEnd(next int64, company *api.CompanyCA, now int64) int64 {
-	for _, issuer := range company.GetIssuers() {
-		if from := issuer.SignsFromNs; from > now && (next == 0 || from < next) {
-			next = from
-		}
-	}
-	return next
-}

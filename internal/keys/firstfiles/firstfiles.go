@@ -87,7 +87,10 @@ func Judge(c *api.Cluster, zone *api.Zone, s *api.Service, t *api.Task, now int6
 	case Awaited(w, t), CompanyOutdated(c, zone, t, now):
 		return max(need, Due), next
 	}
-	return need, orOverlapEnd(next, c.GetCompanyCa(), now)
+	if start := c.GetCompanyCa().NextStart(now); start != 0 && (next == 0 || start < next) {
+		next = start
+	}
+	return need, next
 }
 
 // judgeRequest judges a task that is replaced only at an operator's request. Such a task may well

@@ -13,7 +13,6 @@ import (
 	"warden/api"
 	"warden/internal/keys/companyleaf"
 	"warden/internal/namelist"
-	"warden/internal/subdomain"
 )
 
 // shown bounds the zones that get a warning of their own, and the patterns in one warning.
@@ -51,7 +50,7 @@ func OfCompany(zones []*api.Zone, limits *api.CompanyLimits) []string {
 	for _, z := range zones {
 		for c := range all.clashes(z) {
 			pair := [2]string{min(c.narrow.zone, c.wide.zone), max(c.narrow.zone, c.wide.zone)}
-			if !isReported[pair] && reaches(limits, c.narrow.pattern) {
+			if !isReported[pair] && companyleaf.Reaches(limits, c.narrow.pattern) {
 				isReported[pair] = true
 				found = append(found, c)
 			}
@@ -131,18 +130,11 @@ func guarded(z *api.Zone, limits *api.CompanyLimits, counts func(pattern string)
 		return nil
 	}
 	reached := slices.DeleteFunc(slices.Clone(patternsOf(z)), func(pattern string) bool {
-		return !counts(pattern) || !reaches(limits, pattern)
+		return !counts(pattern) || !companyleaf.Reaches(limits, pattern)
 	})
 	if len(reached) == 0 {
 		return nil
 	}
 	return []string{"zone " + z.GetName() + " is guarded, so its tasks get no company certificate. " +
 		"Whoever controls a manager can still use the company CA to pose as " + namelist.Some(reached, shown)}
-}
-
-// reaches reports whether a CA with the limits may certify some name of the pattern.
-func reaches(limits *api.CompanyLimits, pattern string) bool {
-	name, isDomain := strings.CutPrefix(pattern, "*")
-	isAllowedBelow := func(domain string) bool { return subdomain.Within(domain, name) && companyleaf.Allows(limits, domain) }
-	return companyleaf.Allows(limits, name) || (isDomain && slices.ContainsFunc(limits.GetDomains(), isAllowedBelow))
 }

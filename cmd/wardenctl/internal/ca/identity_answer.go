@@ -26,8 +26,9 @@ func identityRestartCommand(c *cli.Run) *cobra.Command {
 lists each task that was started before the stolen CA left the bundle. Without names, the command restarts all listed services that
 you may deploy.
 
-The tasks are replaced under the service's update settings. Tasks that "status" names for an unread bundle stop all at once. A
-restart is not an update, so the service keeps its rollback. Jobs and containers of "docker run" are not restarted.
+The tasks are replaced under the service's update settings. Tasks that "status" names for an unread bundle stop all at once, unless
+they have a company certificate. A restart is not an update, so the service keeps its rollback. Jobs and containers of "docker run"
+are not restarted.
 
 If a rotation with an overlap of up to a minute is still removing the stolen CA, the command first waits for its end. It then waits
 until the new tasks run. Ctrl-C ends only the wait.`,

@@ -150,10 +150,10 @@ func (t *transfer) sayKept(kept *api.ReplacedData, took time.Duration) {
 		t.c.Warn("the disk of node %s is short of space, so the node deletes replaced data; %s shows what is left", t.node, t.revertHint("--list"))
 		return
 	}
-	t.say("Node %s keeps the replaced data until %s, while its disk has room.", t.node, stamp(at+int64(api.ReplacedKept)))
+	t.say("Node %s keeps the replaced data until %s, while its disk has room.", t.node, warden.FormatNanos(at+int64(api.ReplacedKept)))
 	oldest := slices.IndexFunc(kept.Copies, (*api.ReplacedCopy).GetDefault)
 	if oldest < 0 {
-		t.say("%s shows all kept copies. To undo this revert, run %s.", t.revertHint("--list"), t.revertHint("--to", stamp(at)))
+		t.say("%s shows all kept copies. To undo this revert, run %s.", t.revertHint("--list"), t.revertHint("--to", warden.FormatNanos(at)))
 		return
 	}
 	series := kept.Copies[oldest:]
@@ -163,7 +163,7 @@ func (t *transfer) sayKept(kept *api.ReplacedData, took time.Duration) {
 	}
 	last := len(series) - 1
 	offer := func(i int) {
-		switch since := stamp(series[i].ReplacedNs); i {
+		switch since := warden.FormatNanos(series[i].ReplacedNs); i {
 		case 0:
 			t.say("To undo all restores since %s, run %s.", since, t.revertHint())
 		case last:

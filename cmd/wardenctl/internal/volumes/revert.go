@@ -141,13 +141,11 @@ func (r *reverting) choose(copies []*api.ReplacedCopy) (*api.ReplacedRequest, er
 	case !r.to.IsZero():
 		why = "the node has no data that was replaced at " + warden.FormatTime(r.to)
 	case copies[len(copies)-1].ByRevert:
-		why = "the volume was already reverted at " + stamp(copies[len(copies)-1].ReplacedNs)
+		why = "the volume was already reverted at " + warden.FormatNanos(copies[len(copies)-1].ReplacedNs)
 	}
 	return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, op, "%s", why),
 		"nothing has changed; "+r.revertHint("--list")+" shows the copies that you can choose with --to")
 }
-
-func stamp(ns int64) string { return warden.FormatTime(time.Unix(0, ns)) }
 
 func writeReplaced(w io.Writer, copies []*api.ReplacedCopy, format string) error {
 	var rows []ui.Row
@@ -156,8 +154,8 @@ func writeReplaced(w io.Writer, copies []*api.ReplacedCopy, format string) error
 		if c.ByRevert {
 			by = "revert"
 		}
-		rows = append(rows, ui.Row{"Replaced": stamp(c.ReplacedNs), "By": by,
-			"KeptUntil": stamp(c.ReplacedNs + int64(api.ReplacedKept)), "Default": c.Default})
+		rows = append(rows, ui.Row{"Replaced": warden.FormatNanos(c.ReplacedNs), "By": by,
+			"KeptUntil": warden.FormatNanos(c.ReplacedNs + int64(api.ReplacedKept)), "Default": c.Default})
 	}
 	if format != "" {
 		return ui.Table(rows, "Replaced", "By", "KeptUntil", "Default").Write(w, format)
