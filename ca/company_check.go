@@ -20,7 +20,7 @@ import (
 // manager gets the CA's key, so only the certificate's limits protect the rest of the company.
 
 const keepExtensions = "sign the CSR with the extensions that it asks for (openssl: -copy_extensions copy). " +
-	"docs/secure/company-ca.md has the settings for other signers"
+	"docs/secure/company-ca.md lists the extensions, and has a template for step-ca"
 
 // CheckCompany returns the company CA that has the certificate cert and the key, if the certificate
 // is no wider than asked and clients accept its leaves. It takes the CAs above cert from others,
@@ -62,11 +62,11 @@ func faultOfUsages(c *x509.Certificate, asked CompanyLimits) string {
 	unasked := slices.IndexFunc(c.ExtKeyUsage, func(u x509.ExtKeyUsage) bool { return !slices.Contains(asked.usages(), u) })
 	switch {
 	case !isCA(c):
-		return "it is no CA, because it lacks basicConstraints CA:TRUE"
+		return "it is not a CA, because it lacks basicConstraints CA:TRUE"
 	case !c.MaxPathLenZero:
 		return "it is wider than requested: it may sign further CAs, because it lacks pathlen:0"
 	case c.KeyUsage&usage != usage:
-		return "it lacks keyUsage keyCertSign and cRLSign"
+		return "its keyUsage must have both keyCertSign and cRLSign"
 	case len(c.SubjectKeyId) == 0:
 		return "it lacks a subjectKeyIdentifier"
 	case len(c.UnknownExtKeyUsage) > 0:
@@ -207,7 +207,7 @@ func forbidsLeaves(op string, by *x509.Certificate, usage x509.ExtKeyUsage, err 
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%q has path length %d, which leaves no room for the company CA", nameOf(by), by.MaxPathLen),
 			"have the CSR signed by a CA higher up in the chain, or by one whose chain allows one more CA")
 	}
-	return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%q forbids its certificates: %w", nameOf(by), err),
+	return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%q forbids the certificates that the company CA would issue: %w", nameOf(by), err),
 		"use a CA whose chain allows the extendedKeyUsage "+usage.String()+", and a subject that has only a common name")
 }
 

@@ -70,7 +70,7 @@ func TestCompanyCAIsRefusedWithItsCause(t *testing.T) {
 		companyCase
 		want string
 	}{
-		{signs(func(c *cert) { c.IsCA, c.MaxPathLen, c.MaxPathLenZero = false, -1, false }), "it is no CA"},
+		{signs(func(c *cert) { c.IsCA, c.MaxPathLen, c.MaxPathLenZero = false, -1, false }), "it is not a CA"},
 		{signs(func(c *cert) { c.MaxPathLen, c.MaxPathLenZero = -1, false }), "lacks pathlen:0"},
 		{signs(func(c *cert) { c.MaxPathLen = 1 }), "lacks pathlen:0"},
 		{signs(func(c *cert) { c.KeyUsage = x509.KeyUsageCertSign }), "cRLSign"},

@@ -106,7 +106,7 @@ func TestFindingsOnAnExposedCompanyCA(t *testing.T) {
 	}
 	w := newIdentified(t, func(*api.Service, []*api.Task) {})
 	stolen := issuer("0A", -time.Hour, api.CompanyExposure_COMPANY_EXPOSURE_STOLEN)
-	const revoke = "let the company revoke it, and run `wardenctl identity company revoked 0A`"
+	const revoke = "have the company revoke it, and run `wardenctl identity company revoked 0A`"
 
 	w.setCompanyCAs(stolen)
 	wantText(t, "while it signs", w.companyFindings("ada"), "problem exposed", "serial 0A", "Example Issuing CA",

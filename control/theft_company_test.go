@@ -49,7 +49,7 @@ func TestTheReportSaysWhenStolenCompanyCertificatesExpire(t *testing.T) {
 		hasCA     bool
 		want      []string
 	}{
-		{"ada", "identified", true, []string{"Its company certificates work until", "only the company's revocation"}},
+		{"ada", "identified", true, []string{"Any company certificates of its tasks work until", "only the company's revocation"}},
 		{"ada", "identified", false, []string{"!company"}},
 		{"ada", "pci-1", true, []string{"!company"}},
 		// An operator who is limited to zones cannot tell whether the cluster has a company CA.

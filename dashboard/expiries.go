@@ -80,7 +80,7 @@ func (s *scene) rotateIssuing() step {
 }
 
 // companyRow returns the row of a company CA, and how long before its end it needs attention. A CA
-// that has a successor needs none. The status reports it if the successor comes too late.
+// that has a successor needs none. `status` reports a successor that begins to sign too late.
 func (s *scene) companyRow(issuer *api.CompanyIssuer) (row expiryRow, warning time.Duration) {
 	row = expiryRow{Kind: "company CA", Name: "company CA", Detail: "serial " + issuer.GetSerial() + ", signed by " + issuer.GetSignedBy()}
 	if issuer != s.cluster.GetCompanyCa().Newest() {

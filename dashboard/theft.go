@@ -85,12 +85,12 @@ func (s *scene) addCompanyCA(t *theft, n *api.Node) {
 		}
 		return
 	}
-	t.Summary += " With the key of a company CA, the thief can pass as any name of its domains until the company revokes that CA."
+	t.Summary += " With the key of a company CA, the thief can pose as any name in that CA's domains until the company revokes that CA."
 	if company.Newest() != nil {
 		t.Steps = append(t.Steps, s.step("After the removal, request a new company CA, and install it", "identity company csr"))
 	}
 	for _, issuer := range valid[:min(len(valid), shown)] {
-		text := "Let the company revoke " + issuer.Text() + ", and say so"
+		text := "Have the company revoke " + issuer.Text() + ", and confirm the revocation"
 		t.Steps = append(t.Steps, s.step(text, "identity company revoked %s", issuer.Serial))
 	}
 	if len(valid) > shown {

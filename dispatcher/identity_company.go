@@ -26,8 +26,8 @@ func (i *identifier) companyPart(v *store.View, now time.Time) (part companyPart
 		return part
 	}
 	zone := v.Zone(i.s.peer.Zone)
-	// A task that must stop stays listed. Its node may not know that yet, and would ask for an
-	// SVID.
+	// A task that must stop stays listed. Otherwise a node that has not heard of the stop would ask
+	// for a new SVID, to drop the company certificate.
 	for _, task := range v.TasksByNode(i.s.peer.NodeID) {
 		if identity.Holds(task) && len(companyleaf.Names(part.issuer.Limits, zone, task.Spec)) > 0 {
 			part.tasks = append(part.tasks, task.Id)

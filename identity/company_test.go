@@ -75,7 +75,8 @@ func TestCompanySignRefuses(t *testing.T) {
 // BenchmarkSign signs for a task without and with a company certificate, in turns. Limit: a P-256
 // signature for each certificate, and its verification by crypto/x509.
 //
-// It reports the rates of one processor, from the median times. The limit is a ratio of about 0.5.
+// It reports the rates of one processor, from the median times. A company certificate doubles that
+// work, so it can at best leave about half the rate.
 func BenchmarkSign(b *testing.B) {
 	w, now := newWorld(), time.Now()
 	w.withCompany(b, 1000*time.Hour)

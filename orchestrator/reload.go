@@ -51,8 +51,8 @@ type dueSlot struct {
 // It follows the service's update policy, but takes only a minority of the slots down, so that a
 // quorum stays. Tasks that are cut off go all at once, because a successor could not join them.
 // Failing successors pause the restart, except for tasks whose CA was stolen and has left the
-// bundle. Neither exception holds for a task that still serves the company's clients. A task is
-// stopped only if its successor would find a node.
+// bundle. A task that still serves the company's clients does not count as cut off, and is not
+// replaced during a pause. A task is stopped only if its successor would find a node.
 func (r *reconciler) restartForIdentity(w *want, used []*slot, members int) {
 	if !firstfiles.ServiceAsks(w.service) && w.service.GetRestartBefore() == 0 {
 		return

@@ -94,7 +94,7 @@ func (r *restorer) repeatRevocations(company *api.CompanyCA) {
 	}
 	if needed != nil {
 		r.Warnings = append(r.Warnings, needed.Text()+" signs again, although it was revoked or has expired since the backup. "+
-			"The company's clients may refuse every task, so they need a new CA at once")
+			"The company's clients may refuse every task, so install a new company CA at once")
 	}
 	company.Issuers = slices.DeleteFunc(company.Issuers, func(issuer *api.CompanyIssuer) bool {
 		goes := hasForgotten(issuer) && issuer != needed
@@ -112,7 +112,7 @@ func (r *restorer) addLaterCAs(company *api.CompanyCA) {
 		switch {
 		case r.Later.company.hasForgotten(later) || later.NotAfterNs < r.Now.UnixNano():
 		case slices.ContainsFunc(company.Issuers, sameSerial) || len(company.Issuers) >= warden.CompanyIssuersMax:
-			r.Warnings = append(r.Warnings, "let the company revoke "+later.Text()+", whose key the lost managers have. "+
+			r.Warnings = append(r.Warnings, "have the company revoke "+later.Text()+", whose key the lost managers have. "+
 				"`wardenctl status` will not list this CA, because the cluster's list is full or has its serial already")
 		default:
 			company.Issuers = append(company.Issuers, api.Clone(later))
@@ -124,19 +124,19 @@ func (r *restorer) addLaterCAs(company *api.CompanyCA) {
 func (r *restorer) warnOfCompanyCA(company *api.CompanyCA) {
 	add := func(format string, args ...any) { r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...)) }
 	for _, issuer := range company.Unexpired(r.Now.UnixNano()) {
-		add("%s counts as stolen. When it does not sign, let the company revoke it, and run `wardenctl identity company revoked %s`",
+		add("%s counts as stolen. Once it has stopped signing, have the company revoke it, and run `wardenctl identity company revoked %s`",
 			issuer.Text(), issuer.Serial)
 	}
 	if company.Newest() != nil {
 		add("the company CA of the backup keeps signing. " +
 			"To replace it, run `wardenctl identity company csr`, and install the company's answer")
 	} else if r.Later.company.endsActive(company) {
-		add("tasks get no company certificate, because the backup has the key of no company CA. " +
+		add("tasks get no company certificate, because the backup has no key of a company CA. " +
 			"Before the resume, run `wardenctl identity company csr --dns DOMAIN`, and install the company's answer")
 	}
 	if r.Later.Signed.IsZero() {
 		add("without an export of the audit log, the restore knows no company CA that was installed after %s. "+
-			"Ask the company to look up and revoke each CA that it has signed for this cluster since then, or that was never installed",
+			"Ask the company to look up and revoke each CA that it has signed for this cluster since then, and each earlier one that was never installed",
 			warden.FormatNanos(r.backup.Time()))
 	} else {
 		add("ask the company to revoke each CA of this cluster that was never installed, or that it has signed after the export's end at %s",

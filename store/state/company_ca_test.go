@@ -115,7 +115,7 @@ func TestCompanyCABounds(t *testing.T) {
 	}
 }
 
-// Managers of the last release store the field without knowing it, and all replicas must agree.
+// Managers before apply version 15 store the field without knowing it, and all replicas must agree.
 func TestCompanyCAHasNoRulesInOlderVersions(t *testing.T) {
 	w := newWorldOf(t, warden.CompanyCAVersion-1)
 	w.installCompanyCA("no serial", 0)
@@ -248,7 +248,7 @@ func TestAuditRecordsOfTheCompanyCA(t *testing.T) {
 	w.wantCompanyFacts()
 
 	w.ok(removalOf(m2, false)...)
-	w.wantCompanyFacts("exposed=" + text)
+	w.wantCompanyFacts("known=" + text)
 	w.ok(put(w.s.View().Tombstone(m2.Id), func(t *api.Tombstone) { t.Compromised = true }))
 	w.wantCompanyFacts("stolen=" + text)
 	retired := &api.CompanyIssuer{Serial: issuer.Serial, SignedBy: issuer.SignedBy, NotAfterNs: issuer.NotAfterNs, Exposure: stolenCA}

@@ -58,7 +58,7 @@ func reportCompanyExposed(r report.Status, company *api.CompanyCA, now time.Time
 
 // howToEndExposure returns the steps that are left until an exposed CA is revoked.
 func howToEndExposure(company *api.CompanyCA, issuer *api.CompanyIssuer, now time.Time) string {
-	revoke := "let the company revoke it, and run `wardenctl identity company revoked " + issuer.Serial + "`"
+	revoke := "have the company revoke it, and run `wardenctl identity company revoked " + issuer.Serial + "`"
 	switch issuer {
 	case company.Newest():
 		return "replace it, beginning with `wardenctl identity company csr`. Then " + revoke
@@ -86,10 +86,10 @@ func companyExpiry(company *api.CompanyCA, now time.Time) (found finding.List) {
 	}
 	how := "Request a new CA with `wardenctl identity company csr`"
 	if company.Request != nil {
-		how = "Let the company sign the request that `wardenctl identity company csr` prints, and install the answer"
+		how = "Have the company sign the request that `wardenctl identity company csr` prints, and install the answer"
 	}
 	if newest.ChainNotAfterNs < newest.NotAfterNs {
-		how = "A CA above it sets that end, so the company must renew that CA first. " + how
+		how = "A CA above it expires at that time, so the company must renew that CA first. " + how
 	}
 	found.Add(finding.CompanyExpires, newest.Serial, companyEnding(newest, now), how)
 	return found

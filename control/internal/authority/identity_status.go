@@ -95,7 +95,8 @@ func shownWorkloadCA(v *store.View) *api.WorkloadCA {
 
 // shownCompanyCA returns the company CA without its keys, or nil. An operator who is limited to
 // zones gets what a deployer needs: the chains, their limits and times, and the revocation lists.
-// The request is an admin's business, and an exposure tells of managers.
+// Such an operator sees neither the request nor the exposure, which would reveal that a manager was
+// removed.
 func shownCompanyCA(v *store.View) *api.CompanyCA {
 	company := lookup.Redact(store.Wrap(v.Cluster())).GetCluster().GetCompanyCa()
 	if company == nil || v.SeesAllZones() {

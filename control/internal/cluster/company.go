@@ -50,7 +50,7 @@ func changeCompanyCA(ctx context.Context, s *core.Call, r *api.UpdateClusterRequ
 				return companyca.Remove(c, now), nil
 			})
 	}
-	return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the request names no change that this manager knows"),
+	return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the call names no change that this manager knows"),
 		"see `wardenctl identity company --help`")
 }
 
@@ -63,7 +63,8 @@ func evictionUnfinished() error {
 }
 
 // commitCompany commits what plan changes, with the action for the audit log. tell writes the notes
-// and warnings of the reply. plan does not run if the request is known to have had its effect.
+// and warnings of the reply. plan does not run if a call with the same request ID has been
+// committed.
 func commitCompany(ctx context.Context, s *core.Call, op, action string,
 	tell func(*companyReport), plan companyPlan) (*api.ChangeReply, error) {
 	var told companyReport

@@ -16,8 +16,8 @@ import (
 	"warden/store"
 )
 
-// companyReport tells an admin what a change of the company CA means. Each of its four entries
-// writes at least one note, also if nothing has changed. Pure.
+// companyReport tells an admin what a change of the company CA means. The methods requested,
+// installed, revoked and removed each write at least one note, even if nothing has changed. Pure.
 type companyReport struct {
 	v               *store.View
 	before, after   *api.CompanyCA // either may be nil
@@ -33,7 +33,7 @@ func (r *companyReport) warn(format string, args ...any) {
 	r.warnings = append(r.warnings, fmt.Sprintf(format, args...))
 }
 
-// requested is the entry for a request.
+// requested reports on a request.
 func (r *companyReport) requested() {
 	old, waiting := r.before.GetRequest(), r.after.GetRequest()
 	r.note("have this CSR signed with the extensions that it asks for, and then run `wardenctl identity company install FILE...`")
@@ -42,15 +42,15 @@ func (r *companyReport) requested() {
 	}
 	if waiting.GetLimits().GetClientAuth() {
 		r.warn("name constraints do not protect common names. With client authentication, the thief of a manager can log in as any user " +
-			"at a server that trusts the company's root and takes the common name for the user, as PostgreSQL's `cert` method does")
+			"at a server that trusts the company's root and uses the common name as the user name, as PostgreSQL's `cert` method does")
 	}
 }
 
-// installed is the entry for an installation.
+// installed reports on an installation.
 func (r *companyReport) installed() {
 	newest := r.after.Newest()
 	if newest == nil {
-		r.note("This request was applied earlier, and the company CA has been removed since.")
+		r.note("This installation was applied earlier, and the company CA has been removed since.")
 		return
 	}
 	verb := "Installed the company CA"
@@ -122,14 +122,14 @@ func (r *companyReport) tellNames(old, limits *api.CompanyLimits) {
 	domain := strings.TrimPrefix(limits.Domains[0], ".")
 	if len(zones) == 0 {
 		r.note("No zone allows such a name yet. "+
-			"`wardenctl zone update --identity-dns-add '*.%s' ZONE` allows them for every service of a zone.", domain)
+			"`wardenctl zone update --identity-dns-add '*.%s' ZONE` allows these names for every service of a zone.", domain)
 	}
 	if len(services) == 0 {
 		r.note("No service has such a name yet. Add one with `wardenctl service update --identity-dns-add www.%s SERVICE`.", domain)
 	}
 }
 
-// revoked is the entry for the confirmation that a CA is revoked.
+// revoked reports on the confirmation that a CA is revoked.
 func (r *companyReport) revoked() {
 	all := r.before.GetIssuers()
 	for i, issuer := range all {
@@ -169,7 +169,7 @@ func (r *companyReport) leavesEnd(issuer *api.CompanyIssuer, later []*api.Compan
 	return min(stopped+int64(ttl), issuer.NotAfterNs)
 }
 
-// removed is the entry for a removal.
+// removed reports on a removal.
 func (r *companyReport) removed() {
 	switch {
 	case r.before.Newest() != nil:

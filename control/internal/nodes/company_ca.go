@@ -25,7 +25,8 @@ func companyCAsOf(company *api.CompanyCA, t *api.Tombstone, now time.Time) []*ap
 
 // companyLeavesEnd returns when the company certificates of a compromised worker expire at the
 // latest, if the lifetime of SVIDs has not been shortened. It returns the zero time if the worker
-// had none, if the company has revoked their CAs, or if the view does not show all zones.
+// had no SVID, if the record has no company CA that could have signed for it, or if the view does
+// not show all zones.
 func companyLeavesEnd(v *store.View, t *api.Tombstone) time.Time {
 	if !mayHaveStolenLeaves(t) || !v.SeesAllZones() {
 		return time.Time{}
@@ -73,23 +74,23 @@ func companyTodo(company *api.CompanyCA, t *api.Tombstone, now time.Time) (todo 
 			"and install the company's answer. The CA keeps signing until then")
 	}
 	for _, issuer := range known[:min(len(known), companyCAsShown)] {
-		todo = append(todo, "let the company revoke "+issuer.Text()+" when that CA has stopped signing, "+
+		todo = append(todo, "have the company revoke "+issuer.Text()+" when that CA has stopped signing, "+
 			"and run `wardenctl identity company revoked "+issuer.Serial+"`")
 	}
 	if further := len(known) - companyCAsShown; further > 0 {
 		todo = append(todo, fmt.Sprintf("do the same for the earlier company CAs (%d), which `wardenctl identity company` lists", further))
 	}
-	return append(todo, "if the company has signed a request from before the removal that was never installed, let it revoke that CA: "+
-		"the removed manager knows the request's key")
+	return append(todo, "the removed manager knows the key of each earlier request: "+
+		"if the company has signed one and you never installed that CA, have the company revoke it")
 }
 
 // companySteps is companyTodo for a report that fits on a screen.
 func companySteps(company *api.CompanyCA, t *api.Tombstone, now time.Time) []string {
 	switch known := companyCAsOf(company, t, now); {
 	case slices.Contains(known, company.Newest()):
-		return []string{"Replace the company CA, and let the company revoke it: `wardenctl identity company csr`"}
+		return []string{"Replace the company CA, and have the company revoke it: `wardenctl identity company csr`"}
 	case len(known) > 0:
-		return []string{"Let the company revoke each exposed CA in `wardenctl identity company`."}
+		return []string{"Have the company revoke each exposed CA in `wardenctl identity company`."}
 	}
 	return nil
 }

@@ -108,7 +108,7 @@ func laterSteps(v *store.View, e *eviction, compromised bool, now time.Time) (st
 		steps = append(steps, "Ask an admin to run `wardenctl identity rotate --compromised`.")
 	}
 	if end := companyLeavesEnd(v, e.tombstone); end.After(now) {
-		steps = append(steps, "Its company certificates work until "+warden.FormatTime(end)+", unless the company revokes the CA.")
+		steps = append(steps, "Any company certificates of its tasks work until "+warden.FormatTime(end)+", unless the company revokes the CA.")
 	}
 	if len(e.revoked) > 0 {
 		steps = append(steps, "Give new tokens to hosts that are still to join.")

@@ -6,7 +6,7 @@ var (
 	replaceCompany = []Remedy{
 		seeCompany,
 		asAdmin("If the CA still signs, request a new one", "wardenctl identity company csr"),
-		asAdmin("When the company has revoked the replaced CA, say so", "wardenctl identity company revoked $Serial")}
+		asAdmin("Confirm that the company has revoked the replaced CA", "wardenctl identity company revoked $Serial")}
 
 	CompanyExposed = declare(Problem, "company-ca-exposed", Kind{AllZones: true, Hidden: true,
 		Text:   "a thief can still use $What",
@@ -35,5 +35,5 @@ var (
 	CompanyOldNodes = declare(Warning, "company-ca-old-nodes", Kind{
 		Text:     "tasks of $Services get no company certificate until these nodes are upgraded: $Hosts",
 		Remedies: []Remedy{seeNodes},
-		Manual:   "secure/company-ca.md#set-it-up"})
+		Manual:   "secure/company-ca.md#use-it-in-a-service"})
 )

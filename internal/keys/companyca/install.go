@@ -116,7 +116,7 @@ func notRequested(company *api.CompanyCA) error {
 	}
 	return warden.Hint(warden.Errorf(warden.CodeConflict, "", "%s", why),
 		"have the output of `wardenctl identity company csr` signed. "+
-			"A request ends with an installation, with a request for other domains, with the removal of a manager and with a restore")
+			"A request ends with an installation, a request for other limits, `identity company rm`, the removal of a manager, or a restore")
 }
 
 // complete checks the CA's certificate, and fills in the fields that follow from it and its chain.
@@ -185,7 +185,7 @@ func add(company *api.CompanyCA, issuer *api.CompanyIssuer, now time.Time) error
 	if len(company.Issuers) > warden.CompanyIssuersMax || proto.Size(company) > recordBytesMax {
 		return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "the cluster records at most %d company CAs that are still valid, in at most %d KiB",
 			warden.CompanyIssuersMax, recordBytesMax>>10),
-			"let the company revoke the replaced ones, and confirm each with `wardenctl identity company revoked SERIAL`")
+			"have the company revoke the replaced ones, and confirm each with `wardenctl identity company revoked SERIAL`")
 	}
 	return nil
 }

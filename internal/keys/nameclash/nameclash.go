@@ -124,7 +124,8 @@ func describe(found []clash) (warnings []string) {
 	return warnings
 }
 
-// guarded warns of the patterns of a guarded zone that count, and that the company CA reaches.
+// guarded warns if the company CA can certify names of a guarded zone. It considers only the
+// patterns that counts accepts.
 func guarded(z *api.Zone, limits *api.CompanyLimits, counts func(pattern string) bool) []string {
 	if z.GetGuard() == nil {
 		return nil

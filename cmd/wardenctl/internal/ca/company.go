@@ -50,11 +50,11 @@ func companyCSRCommand(c *cli.Run) *cobra.Command {
 		Long: `Print the certificate signing request (CSR) of the next company CA in PEM format. Its key stays in the cluster. Have
 your company's CA sign it with the extensions that it asks for, and then run "wardenctl identity company install".
 
-The extensions limit the CA to server certificates for the domains of --dns and all names below them. Without --dns, the command
-asks for the same as the previous request, which renews the CA.
+The extensions limit the CA to the domains of --dns and all names below them. Without --client-auth, they allow only server
+certificates. Without --dns, the command asks for the same as the previous request, which renews the CA.
 
-Nothing changes for tasks until the installation. The command prints the same request until its certificate is installed, you ask
-for other limits, or a manager is removed.`,
+Nothing changes for tasks until the installation. The command prints the same request until that request ends: with an installation, a
+request for other limits, "identity company rm", the removal of a manager, or a restore.`,
 		Example: "  wardenctl identity company csr --dns shop.example.org > company.csr\n  wardenctl identity company csr > renewal.csr",
 		Args:    opt.Takes(0, 0),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
@@ -69,7 +69,7 @@ for other limits, or a manager is removed.`,
 			request := st.GetCompanyCa().GetRequest()
 			if request == nil {
 				return warden.Hint(warden.Errorf(warden.CodeConflict, "requesting a company CA", "another command has ended the request"),
-					"see `wardenctl identity company`. For a new request, run the command with a new request ID or without one")
+					"see `wardenctl identity company`. For a new CSR, run the command with another --request-id, or without that flag")
 			}
 			if err := writePEM(c, "CERTIFICATE REQUEST", request.GetCsr()); err != nil {
 				return err
@@ -83,7 +83,7 @@ for other limits, or a manager is removed.`,
 	cmd.Flags().StringSliceVar(&limits.Domains, "dns", nil,
 		"a `DOMAIN` that the CA may certify, with all names below it; may be repeated (default: those of the previous request)")
 	cmd.Flags().BoolVar(&limits.ClientAuth, "client-auth", false,
-		"let tasks use the certificates as clients too; unsafe if a server of the company takes common names for users")
+		"let tasks use the certificates as clients too; unsafe if a server of the company uses a common name as the user name")
 	return cmd
 }
 
@@ -133,7 +133,7 @@ func companyRevokedCommand(c *cli.Run) *cobra.Command {
 		Use:   "revoked SERIAL",
 		Short: "Confirm that your company has revoked an earlier company CA",
 		Long: `Take an earlier company CA off the list of what a thief can use. Run the command after your company has revoked that CA.
-Warden checks nothing, and records your word in the audit log.
+Warden does not verify the revocation. It records your confirmation in the audit log.
 
 "wardenctl identity company" shows the serials. The CA that signs must be replaced or removed first.`,
 		Example: "  wardenctl identity company revoked 5A1F09C3",

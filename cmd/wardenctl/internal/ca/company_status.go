@@ -33,8 +33,8 @@ func companyCommand(c *cli.Run) *cobra.Command {
 		companyCSRCommand(c), companyInstallCommand(c), companyCRLCommand(c), companyRevokedCommand(c), companyRemoveCommand(c))
 	cmd.Long = `Show the company CA, the services that use it, a request that waits, and the earlier CAs that are still valid.
 
-A company CA is a constrained CA that your company signs. It gives a task a second certificate, /run/identity/company.pem, which
-clients accept if they trust only the company's root. The certificate has those names of the service's --identity-dns that both
+A company CA is a constrained CA that your company signs. It gives a task a second certificate, /run/identity/company.pem, for
+clients that trust only the company's root. The certificate has those names of the service's --identity-dns that both
 its zone and the CA allow. SVIDs and their bundle do not change.
 
 The command names only the services of your zones. Auditors and admins also see the request, and whether a key is exposed.`
@@ -130,7 +130,7 @@ func writeCompanyStatus(out io.Writer, st *api.IdentityStatusReply, now time.Tim
 
 // exposureWords has the word for each exposure of a key. A key without an exposure has none.
 var exposureWords = map[api.CompanyExposure]string{
-	api.CompanyExposure_COMPANY_EXPOSURE_REMOVED: "exposed",
+	api.CompanyExposure_COMPANY_EXPOSURE_REMOVED: "known",
 	api.CompanyExposure_COMPANY_EXPOSURE_STOLEN:  "stolen",
 }
 

@@ -49,7 +49,7 @@ func (f *Facts) CompanyChanges(old, next *api.CompanyCA) {
 	f.Add("company_recorded", Texts(recorded, companyText)...)
 	f.Add("company_stopped", Texts(stopped, companyText)...)
 	f.Add("company_forgotten", Texts(forgotten, companyText)...)
-	f.Add("company_exposed", Texts(exposed[api.CompanyExposure_COMPANY_EXPOSURE_REMOVED], companyText)...)
+	f.Add("company_known", Texts(exposed[api.CompanyExposure_COMPANY_EXPOSURE_REMOVED], companyText)...)
 	f.Add("company_stolen", Texts(exposed[api.CompanyExposure_COMPANY_EXPOSURE_STOLEN], companyText)...)
 }
 
