@@ -7,13 +7,16 @@ import (
 
 // Signing returns the CA that signs at the time now, in Unix nanoseconds, or nil. That CA may have
 // expired. c may be nil.
-func (c *CompanyCA) Signing(now int64) *CompanyIssuer {
-	for _, issuer := range slices.Backward(c.GetIssuers()) {
-		if issuer.Active() && issuer.SignsFromNs <= now {
-			return issuer
+//
+// The oldest active CA signs even before its start. Its predecessor is gone, and a manager whose
+// clock lags must not take the company certificates from its tasks.
+func (c *CompanyCA) Signing(now int64) (signing *CompanyIssuer) {
+	for _, issuer := range c.GetIssuers() {
+		if issuer.Active() && (signing == nil || issuer.SignsFromNs <= now) {
+			signing = issuer
 		}
 	}
-	return nil
+	return signing
 }
 
 // Newest returns the CA that signs once all overlaps have ended, or nil. c may be nil.

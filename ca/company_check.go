@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto"
 	"crypto/x509"
+	"encoding/asn1"
 	"errors"
 	"net"
 	"slices"
@@ -19,6 +20,9 @@ import (
 // This file checks what a company has returned for the CSR of a company CA. Whoever takes over a
 // manager gets the CA's key, so only the certificate's limits protect the rest of the company.
 
+// wider begins the text of each fault that would give a thief more than the request allows.
+const wider = "it is wider than requested: "
+
 const keepExtensions = "sign the CSR with the extensions that it asks for (openssl: -copy_extensions copy). " +
 	"docs/secure/company-ca.md lists the extensions, and has a template for step-ca"
 
@@ -30,7 +34,7 @@ const keepExtensions = "sign the CSR with the extensions that it asks for (opens
 func CheckCompany(cert *x509.Certificate, key crypto.Signer, others []*x509.Certificate, asked CompanyLimits, now time.Time) (
 	_ *CompanyAuthority, chain []*x509.Certificate, _ error) {
 	const op = "checking the company CA"
-	if fault := cmp.Or(faultOfUsages(cert, asked), faultOfNames(cert, asked)); fault != "" {
+	if fault := cmp.Or(faultOfUsages(cert, asked), faultOfConstraints(cert, asked), faultOfOwnNames(cert, asked)); fault != "" {
 		return nil, nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%s", fault), keepExtensions)
 	}
 	chain = append(chain, cert)
@@ -64,40 +68,31 @@ func faultOfUsages(c *x509.Certificate, asked CompanyLimits) string {
 	case !isCA(c):
 		return "it is not a CA, because it lacks basicConstraints CA:TRUE"
 	case !c.MaxPathLenZero:
-		return "it is wider than requested: it may sign further CAs, because it lacks pathlen:0"
+		return wider + "it may sign further CAs, because it lacks pathlen:0"
 	case c.KeyUsage&usage != usage:
 		return "its keyUsage must have both keyCertSign and cRLSign"
 	case len(c.SubjectKeyId) == 0:
 		return "it lacks a subjectKeyIdentifier"
 	case len(c.UnknownExtKeyUsage) > 0:
-		return "it is wider than requested: it has the extendedKeyUsage " + warden.Clip(c.UnknownExtKeyUsage[0].String())
+		return wider + "it has the extendedKeyUsage " + warden.Clip(c.UnknownExtKeyUsage[0].String())
 	case unasked >= 0:
-		return "it is wider than requested: it has the extendedKeyUsage " + c.ExtKeyUsage[unasked].String()
+		return wider + "it has the extendedKeyUsage " + c.ExtKeyUsage[unasked].String()
 	case len(c.ExtKeyUsage) == 0:
-		return "it is wider than requested: it may sign for any purpose, because it has no extendedKeyUsage"
+		return wider + "it may sign for any purpose, because it has no extendedKeyUsage"
 	case !slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth):
 		return "it lacks the extendedKeyUsage serverAuth"
 	}
 	return ""
 }
 
-// faultOfNames says which names the certificate allows beyond those asked for, or returns "".
-func faultOfNames(c *x509.Certificate, asked CompanyLimits) string {
-	const wider = "it is wider than requested: "
+// faultOfConstraints says which names the CA may certify beyond those asked for, or returns "".
+func faultOfConstraints(c *x509.Certificate, asked CompanyLimits) string {
 	for _, domain := range lowerCase(c.PermittedDNSDomains) {
 		if !subdomain.Within(domain, asked.Domains...) {
 			return wider + "its name constraints permit the DNS domain " + quoted(domain)
 		}
 	}
-	// Name constraints do not apply to the CA's own names, for which its key could serve TLS.
-	for _, name := range lowerCase(c.DNSNames) {
-		if !subdomain.Within(name, asked.Domains...) {
-			return wider + "it has the DNS name " + quoted(name) + " itself"
-		}
-	}
 	switch {
-	case len(c.IPAddresses)+len(c.EmailAddresses)+len(c.URIs) > 0:
-		return wider + "it has an IP address, a mail address or a URI itself"
 	case len(c.PermittedDNSDomains) == 0:
 		return wider + "it may sign any DNS name, because no name constraint permits only the requested domains"
 	case !c.PermittedDNSDomainsCritical:
@@ -108,6 +103,29 @@ func faultOfNames(c *x509.Certificate, asked CompanyLimits) string {
 		return wider + "its name constraints do not limit mail addresses to the domain " + quoted(reservedDomain)
 	case !permitsOnlyReserved(c.PermittedURIDomains):
 		return wider + "its name constraints do not limit URIs to the domain " + quoted(reservedDomain)
+	}
+	return ""
+}
+
+// faultOfOwnNames says which name outside the domains the certificate has itself, or returns "".
+// Name constraints do not apply to those names, so the CA's key could serve TLS for them.
+func faultOfOwnNames(c *x509.Certificate, asked CompanyLimits) string {
+	var alternatives []asn1.RawValue
+	err := readExtension(c, subjectAltNameOID, &alternatives)
+	if err != nil || len(alternatives) != len(c.DNSNames) {
+		return wider + "it has an alternative name that is not a DNS name, such as an IP address"
+	}
+	// Some clients take the common name for the host if there is no DNS name.
+	names, common := c.DNSNames, c.Subject.CommonName
+	maySignHandshakes := c.KeyUsage&x509.KeyUsageDigitalSignature != 0
+	looksLikeHost := strings.Contains(common, ".") && !strings.Contains(common, " ")
+	if len(names) == 0 && maySignHandshakes && looksLikeHost {
+		names = []string{common}
+	}
+	for _, name := range lowerCase(names) {
+		if !subdomain.Within(name, asked.Domains...) {
+			return wider + "it could itself serve as the certificate of the host " + quoted(name)
+		}
 	}
 	return ""
 }

@@ -63,6 +63,8 @@ func TestCompanyCAIsRefusedWithItsCause(t *testing.T) {
 	type cert = x509.Certificate
 	signs := func(change func(*cert)) companyCase { return companyCase{sign: change} }
 	under := func(change func(root, issuing *cert)) companyCase { return companyCase{above: change} }
+	// crypto/x509 does not parse this form of alternative name.
+	withRegisteredID := pkix.Extension{Id: asn1.ObjectIdentifier{2, 5, 29, 17}, Value: []byte("\x30\x04\x88\x02\x2a\x03")}
 	alsoFor := func(usage x509.ExtKeyUsage) companyCase {
 		return signs(func(c *cert) { c.ExtKeyUsage = append(c.ExtKeyUsage, usage) })
 	}
@@ -90,8 +92,13 @@ func TestCompanyCAIsRefusedWithItsCause(t *testing.T) {
 		{signs(func(c *cert) { c.PermittedEmailAddresses = nil }), "do not limit mail addresses"},
 		{signs(func(c *cert) { c.PermittedEmailAddresses = []string{"invalid", "example.org"} }), "do not limit mail addresses"},
 		{signs(func(c *cert) { c.PermittedURIDomains = nil }), "do not limit URIs"},
-		{signs(func(c *cert) { c.DNSNames = []string{"mail.example.org"} }), `has the DNS name "mail.example.org" itself`},
-		{signs(func(c *cert) { c.IPAddresses = []net.IP{{192, 0, 2, 1}} }), "has an IP address"},
+		{signs(func(c *cert) { c.DNSNames = []string{"mail.example.org"} }), `of the host "mail.example.org"`},
+		{signs(func(c *cert) {
+			c.Subject.CommonName, c.KeyUsage = "pki.example.org", c.KeyUsage|x509.KeyUsageDigitalSignature
+		}),
+			`of the host "pki.example.org"`},
+		{signs(func(c *cert) { c.ExtraExtensions = []pkix.Extension{withRegisteredID} }), "not a DNS name"},
+		{signs(func(c *cert) { c.IPAddresses = []net.IP{{192, 0, 2, 1}} }), "not a DNS name"},
 		{signs(func(c *cert) { c.Subject = pkix.Name{CommonName: "Example Issuing CA"} }), "same subject"},
 		{signs(func(c *cert) { c.NotAfter = companyNow.Add(-time.Second) }), "was valid until"},
 		{signs(func(c *cert) { c.NotBefore = companyNow.Add(time.Hour) }), "is valid from"},
@@ -123,7 +130,7 @@ func TestCompanyCAGetsTheLimitsOfItsChain(t *testing.T) {
 		"for clients":  {companyCase{clientAuth: true}, ca.CompanyLimits{Domains: shop, ClientAuth: true}, 3},
 		"not for clients after all": {companyCase{clientAuth: true, sign: func(c *cert) { c.ExtKeyUsage = c.ExtKeyUsage[:1] }},
 			ca.CompanyLimits{Domains: shop}, 3},
-		"another subject": {companyCase{sign: func(c *cert) { c.Subject = pkix.Name{Organization: []string{"Example"}} }},
+		"another subject": {companyCase{sign: func(c *cert) { c.Subject = pkix.Name{CommonName: "pki.example.org"} }},
 			ca.CompanyLimits{Domains: shop}, 3},
 		"the signer's clock is ahead": {companyCase{sign: func(c *cert) { c.NotBefore = companyNow.Add(time.Minute) }},
 			ca.CompanyLimits{Domains: shop}, 3},

@@ -93,6 +93,11 @@ func TestFindingsOnTheExpiryOfACompanyCA(t *testing.T) {
 	if got, want := status.ClusterFacts(w.store.View(), now).CompanyNotAfterNs, now.Add(root.left).UnixNano(); got != want {
 		t.Errorf("ClusterFacts().CompanyNotAfterNs = %d, want %d", got, want)
 	}
+	c := api.Clone(w.store.View().Cluster())
+	c.CompanyCa.Request = storetest.CompanyRequest()
+	storetest.Propose(t, w.store, store.Put(c, c.Meta.Version))
+	wantText(t, "the admin's findings while a request waits", w.companyFindings("ada"), "sign the request")
+	wantText(t, "a zone's findings while a request waits", w.companyFindings("vic"), "expires", "!sign the request")
 	w.must("ada", "UpdateOperator", &api.UpdateOperatorRequest{Reference: "olga", Grants: typedGrants("viewer:lab")})
 	wantText(t, "the findings of a zone without company certificates", w.companyFindings("olga"), "!expires")
 }

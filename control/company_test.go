@@ -52,6 +52,16 @@ func TestRefusedChangesOfTheCompanyCA(t *testing.T) {
 	do[*api.ChangeReply](t, w.Server, "UpdateCluster", companyRequest())
 }
 
+func TestARequestWarnsOfLostClientAuthentication(t *testing.T) {
+	w := newStaffed(t)
+	issuer := storetest.CompanyIssuer("01", time.Now().UnixNano())
+	issuer.Limits.ClientAuth = true
+	c := api.Clone(w.store.View().Cluster())
+	c.CompanyCa = &api.CompanyCA{Issuers: []*api.CompanyIssuer{issuer}}
+	storetest.Propose(t, w.store, store.Put(c, c.Meta.Version))
+	wantText(t, "the warnings", w.must("ada", "UpdateCluster", companyRequest()).(*api.ChangeReply).Warnings, "add --client-auth")
+}
+
 func TestEachChangeOfTheCompanyCAHasItsAuditAction(t *testing.T) {
 	w := newStaffed(t)
 	w.installCompanyCA()

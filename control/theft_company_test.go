@@ -13,10 +13,12 @@ import (
 
 // This file tests what the report of a removal says about the company CA.
 
-// addCompanyCAs installs a CA for each serial, and leaves a request for the next one.
+// addCompanyCAs finishes all evictions, installs a CA for each serial, and leaves a request for the
+// next one.
 func (w robbed) addCompanyCAs(serials ...string) {
 	w.t.Helper()
 	w.changeCluster(func(c *api.Cluster) {
+		c.RotatedIndex = w.store.View().ManagerEvicted()
 		c.CompanyCa = &api.CompanyCA{Issuers: c.CompanyCa.GetIssuers(), Request: storetest.CompanyRequest()}
 		for _, serial := range serials {
 			c.CompanyCa.Issuers = append(c.CompanyCa.Issuers, storetest.CompanyIssuer(serial, time.Now().Add(-time.Hour).UnixNano()))
@@ -34,7 +36,7 @@ func TestTheReportNamesTheCompanyCAsOfAManager(t *testing.T) {
 	w.changeCluster(func(c *api.Cluster) { c.CompanyCa.Issuers[0].NotAfterNs = 1 })
 	wantText(t, "the report of the removal", reportText(w.remove("m2", false)),
 		"Replace the company CA", "replace the company CA", `serial 07 (signed by "Example Issuing CA", valid until`, "company revoked 03`",
-		"!revoked 02", "the earlier company CAs (1)", "was never installed", "company CA key")
+		"!revoked 02", "the earlier company CAs (1)", "never installed that CA", "company CA key")
 	w.wantStolen("after the removal", "!company CA")
 
 	w.addCompanyCAs("08")

@@ -55,7 +55,7 @@ func TestCompanyCACountsAsStolen(t *testing.T) {
 		"a later CA": {first, second, false, "01 02", "01",
 			[]string{"company revoked 01`", "company revoked 02`", "the backup lacks its key", "!look up", "!at once"}},
 		"the signing CA was revoked": {first, func(c cluster) { second(c); c.revokeCompanyCA("01") }, false, "01 02", "01",
-			[]string{"need a new CA at once"}},
+			[]string{"install a new company CA at once"}},
 		"an earlier CA was revoked": {func(c cluster) { first(c); second(c) }, func(c cluster) { c.revokeCompanyCA("01") },
 			false, "02", "02", []string{"forgot the company CA with the serial 01", "!at once", "!revoked 01"}},
 		"a later CA was revoked": {first, func(c cluster) { c.installCompanyCA(2, time.Hour); c.revokeCompanyCA("02") }, false, "01", "01",

@@ -58,7 +58,8 @@ func findCertificates(data []byte) (certs []block, err error) {
 		inside := []block{b}
 		// The web pages of Microsoft's CA give a bundle the label of a certificate.
 		if kinds[b.label] == pkcs7 || isBundle(b.der) {
-			if inside, err = unbundle(b); err != nil {
+			inside, err = unbundle(b)
+			if err != nil {
 				return nil, err
 			}
 		}

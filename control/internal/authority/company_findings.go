@@ -29,7 +29,7 @@ func ReportCompany(r report.Status, v *store.View, now time.Time) {
 		reportCompanyExposed(r, company, now)
 	}
 	if v.SeesAllZones() || len(tasks) > 0 {
-		r.Join(companyExpiry(company, now), companyGap(company, now))
+		r.Join(companyExpiry(company, v.SeesAllZones(), now), companyGap(company, now))
 	}
 	r.Join(companyOldNodes(v, tasks))
 }
@@ -79,13 +79,13 @@ func handover(company *api.CompanyCA, issuer *api.CompanyIssuer) (at int64) {
 }
 
 // companyExpiry finds that the newest CA needs a successor.
-func companyExpiry(company *api.CompanyCA, now time.Time) (found finding.List) {
+func companyExpiry(company *api.CompanyCA, seesRequest bool, now time.Time) (found finding.List) {
 	newest := company.Newest()
 	if newest == nil || time.Unix(0, newest.ChainNotAfterNs).Sub(now) >= clusterhealth.CompanyWarning(newest) {
 		return nil
 	}
 	how := "Request a new CA with `wardenctl identity company csr`"
-	if company.Request != nil {
+	if seesRequest && company.Request != nil {
 		how = "Have the company sign the request that `wardenctl identity company csr` prints, and install the answer"
 	}
 	if newest.ChainNotAfterNs < newest.NotAfterNs {

@@ -29,7 +29,7 @@ func changeCompanyCA(ctx context.Context, s *core.Call, r *api.UpdateClusterRequ
 	case change.GetRequest() != nil:
 		return commitCompany(ctx, s, "requesting a company CA", "request company CA", (*companyReport).requested,
 			func(v *store.View, c *api.Cluster, now time.Time) (bool, error) {
-				if secrets.EvictionPending(v.Whole()) {
+				if secrets.EvictionPending(v) {
 					return false, evictionUnfinished()
 				}
 				return companyca.Request(c, change.GetRequest(), now)

@@ -40,6 +40,9 @@ func (r *companyReport) requested() {
 	if old != nil && !slices.Equal(old.Csr, waiting.GetCsr()) {
 		r.warn("this request replaces the one for %s, whose certificate cannot be installed any more", old.Limits.Text())
 	}
+	if r.after.Newest().GetLimits().GetClientAuth() && !waiting.GetLimits().GetClientAuth() {
+		r.warn("the installed CA allows client authentication, and this request does not; to keep it, add --client-auth")
+	}
 	if waiting.GetLimits().GetClientAuth() {
 		r.warn("name constraints do not protect common names. With client authentication, the thief of a manager can log in as any user " +
 			"at a server that trusts the company's root and uses the common name as the user name, as PostgreSQL's `cert` method does")
@@ -72,13 +75,9 @@ func (r *companyReport) installed() {
 
 // tellStart says when the new CA begins to sign.
 func (r *companyReport) tellStart(newest *api.CompanyIssuer) {
-	if newest.SignsFromNs <= r.now {
-		r.note("It signs from now on.")
-		return
-	}
 	earlier := r.after.Signing(newest.SignsFromNs - 1)
-	if earlier == nil {
-		r.note("It signs from %s. No CA signs until then.", warden.FormatNanos(newest.SignsFromNs))
+	if newest.SignsFromNs <= r.now || earlier == newest {
+		r.note("It signs from now on.")
 		return
 	}
 	r.note("It signs from %s, and the CA %s signs until then. Give clients that check revocation the new output of "+

@@ -2,6 +2,7 @@ package companyca_test
 
 import (
 	"bytes"
+	"crypto/rand"
 	"crypto/x509"
 	"fmt"
 	"math/big"
@@ -157,8 +158,8 @@ func TestInstallTakesAnyOrderAndCanBeRepeated(t *testing.T) {
 	if !f.install([][]byte{certs[2], certs[0], certs[0]}, 0) || !slices.EqualFunc(f.c.CompanyCa.Newest().Chain, certs, bytes.Equal) {
 		t.Error("a repeated installation has not added the root")
 	}
-	if from := f.c.CompanyCa.Newest().SignsFromNs; from != f.now.UnixNano() {
-		t.Errorf("the new chain signs from %s, want %s, so that older tasks are restarted", time.Unix(0, from), f.now)
+	if from := f.c.CompanyCa.Newest().SignsFromNs; from == f.now.UnixNano() {
+		t.Error("the root has moved the CA's start, which restarts tasks that never send the root")
 	}
 	f.now = f.now.Add(day)
 	f.request()
@@ -176,6 +177,39 @@ func TestInstallTakesAnyOrderAndCanBeRepeated(t *testing.T) {
 	f.wantError(err, warden.CodeConflict, "has the serial 01 too")
 	_, err = f.try(slices.Repeat(certs[:1], warden.CompanyCertsMax+1), 0)
 	f.wantError(err, warden.CodeTooLarge, "the limit is 64")
+}
+
+func TestAGivenCAWinsOverTheInstalledOne(t *testing.T) {
+	f := newFixture(t)
+	certs := f.signed(1, 14*day)
+	f.install(certs, 0)
+	f.now = f.now.Add(day)
+	shorter := *f.company.Issuing
+	shorter.NotAfter = f.now.Add(100 * day)
+	reissued, err := x509.CreateCertificate(rand.Reader, &shorter, f.company.Root, shorter.PublicKey, f.company.RootKey)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.install([][]byte{certs[0], reissued}, 0)
+	installed := f.c.CompanyCa.Newest()
+	if !slices.EqualFunc(installed.Chain, [][]byte{certs[0], reissued, certs[2]}, bytes.Equal) {
+		t.Error("the chain does not lead through the reissued CA to the known root")
+	}
+	if from := installed.SignsFromNs; from != f.now.UnixNano() {
+		t.Errorf("the new chain signs from %s, want %s, so that older tasks are restarted", time.Unix(0, from), f.now)
+	}
+}
+
+func TestACASignsIfItsPredecessorIsGone(t *testing.T) {
+	f := newFixture(t)
+	f.install(f.signed(1, 14*day), day)
+	if from := f.c.CompanyCa.Newest().SignsFromNs; from != f.now.UnixNano() {
+		t.Errorf("the first CA signs from %s, want no overlap", time.Unix(0, from))
+	}
+	f.now = f.now.Add(day)
+	f.install(f.signed(2, 14*day), 0)
+	f.now = f.now.Add(-time.Second) // Another manager's clock lags.
+	f.wantCAs("01:list 02:key:list:signs")
 }
 
 func TestTheSignersNameStaysText(t *testing.T) {

@@ -1,7 +1,6 @@
 package companyca
 
 import (
-	"bytes"
 	"cmp"
 	"crypto"
 	"crypto/x509"
@@ -56,15 +55,17 @@ func Install(c *api.Cluster, r *api.CompanyInstall, now time.Time) (changed bool
 	if cert == nil || (isRepeated && !slices.Equal(cert.Raw, newest.Chain[0])) {
 		return false, notRequested(company)
 	}
-	// A signer may return the new CA alone, if the CAs above it have not changed.
 	known, err := parse(newest.GetChain())
 	if err != nil {
 		return false, err
 	}
-	if err := complete(issuer, cert, key, append(certs, known...), now); err != nil {
+	if err := complete(issuer, cert, key, withKnown(cert, certs, known), now); err != nil {
 		return false, err
 	}
-	signsFrom := max(now.Add(overlap).UnixNano(), cert.NotBefore.UnixNano())
+	signsFrom := now.UnixNano()
+	if newest != nil { // Without an earlier CA, nothing could overlap.
+		signsFrom = max(now.Add(overlap).UnixNano(), cert.NotBefore.UnixNano())
+	}
 	if isRepeated {
 		return reinstall(newest, issuer, signsFrom, now.UnixNano()), nil
 	}
@@ -85,6 +86,17 @@ func parse(ders [][]byte) (certs []*x509.Certificate, err error) {
 		certs = append(certs, one...)
 	}
 	return certs, nil
+}
+
+// withKnown adds to the given certificates those known ones that continue the chain of cert. A
+// signer may return the new CA alone. A known certificate never takes the place of a given one,
+// because the company may have reissued that CA and revoked its earlier certificate.
+func withKnown(cert *x509.Certificate, given, known []*x509.Certificate) []*x509.Certificate {
+	top := cert
+	if above := ca.Above(cert, given); len(above) > 0 {
+		top = above[len(above)-1]
+	}
+	return slices.Concat(given, ca.Above(top, known))
 }
 
 // findFor opens a sealed key, and returns it with the first certificate for it. The certificate is
@@ -158,7 +170,7 @@ func signerOf(cert *x509.Certificate) string {
 func reinstall(installed, again *api.CompanyIssuer, signsFrom, now int64) (changed bool) {
 	again.SignsFromNs = min(installed.SignsFromNs, signsFrom)
 	// A task that reads its files only once is restarted if it is older than SignsFromNs.
-	if !slices.EqualFunc(installed.Chain, again.Chain, bytes.Equal) {
+	if !slices.EqualFunc(served(installed), served(again), (*x509.Certificate).Equal) {
 		again.SignsFromNs = max(again.SignsFromNs, now)
 	}
 	if proto.Equal(installed, again) {
@@ -167,6 +179,12 @@ func reinstall(installed, again *api.CompanyIssuer, signsFrom, now int64) (chang
 	proto.Reset(installed)
 	proto.Merge(installed, again)
 	return true
+}
+
+// served returns the certificates that tasks send after their leaf.
+func served(issuer *api.CompanyIssuer) []*x509.Certificate {
+	chain, _ := parse(issuer.Chain) // The installation has parsed them.
+	return slices.DeleteFunc(chain, ca.SelfSigned)
 }
 
 // add appends a new CA to the record, and ends the request.

@@ -17,7 +17,8 @@ func GetsCompanyCert(c *api.Cluster, zone *api.Zone, t *api.Task, now int64) boo
 // A task that has lost its company certificate is not outdated. It serves the company's clients
 // until its first certificate expires, and its successor could not.
 func CompanyOutdated(c *api.Cluster, zone *api.Zone, t *api.Task, now int64) bool {
-	return placed(t) < c.GetCompanyCa().Signing(now).GetSignsFromNs() && GetsCompanyCert(c, zone, t, now)
+	start := c.GetCompanyCa().Signing(now).GetSignsFromNs()
+	return placed(t) < start && start <= now && GetsCompanyCert(c, zone, t, now)
 }
 
 // ServesCompany reports whether the task takes connections with a company certificate. The
