@@ -1112,7 +1112,7 @@ func (x *BrowseReply) GetWhole() bool {
 	return false
 }
 
-// Line reports on one record in a list.
+// Line is the entry for one record in a list.
 type Line struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The record, without the fields that lists never show. A node has no certificate. A task spec

@@ -88,9 +88,9 @@ func parse(ders [][]byte) (certs []*x509.Certificate, err error) {
 	return certs, nil
 }
 
-// withKnown adds to the given certificates those known ones that continue the chain of cert. A
-// signer may return the new CA alone. A known certificate never takes the place of a given one,
-// because the company may have reissued that CA and revoked its earlier certificate.
+// withKnown completes the chain of cert, because a signer may return the new CA alone. given has
+// the admin's certificates, and known has the installed chain. A known certificate never replaces a
+// given one, because the company may have reissued that CA and revoked its earlier certificate.
 func withKnown(cert *x509.Certificate, given, known []*x509.Certificate) []*x509.Certificate {
 	top := cert
 	if above := ca.Above(cert, given); len(above) > 0 {

@@ -126,7 +126,8 @@ func readCertificatesWith(read func(op, path string, limit int) ([]byte, error),
 	return all, nil
 }
 
-// aboutInput adds the name of a file to the error about its content, which has size bytes.
+// aboutInput adds the file's name to err. size is the length of the file. An empty standard input
+// gets an error of its own.
 func aboutInput(path string, size int, err error) error {
 	switch {
 	case path != "-":

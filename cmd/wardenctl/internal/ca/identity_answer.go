@@ -75,7 +75,8 @@ func identityVouchCommand(c *cli.Run) *cobra.Command {
 	return &cobra.Command{
 		Use:   "vouch SERVICE...",
 		Short: "Confirm that a service does not trust a stolen CA",
-		Long: `Take services off the list of what a thief can use, without a restart. Warden does not verify the revocation. It records your confirmation in the audit log. Vouch only if you know that the program has dropped the old workload CA, for example because it refuses a
+		Long: `Take services off the list of what a thief can use, without a restart. Warden checks nothing, and records your word in
+the audit log. Vouch only if you know that the program has dropped the old workload CA, for example because it refuses a
 certificate of that CA.
 
 Your word does not cover a later theft. "wardenctl identity restart SERVICE" takes it back.`,
