@@ -223,9 +223,16 @@ func TestTokensOfTasks(t *testing.T) {
 	t.Log("The zone withdraws an audience.")
 	testcluster.AwaitSuccess(t, m, "zone", "update", "--audience-rm", vaultAudience, "default")
 	testcluster.AwaitOutput(t, m, "no token for "+vaultAudience, "service", "ps", "--no-trunc", "app")
-	if _, err := h.fetch(vaultAudience); status.Code(err) != codes.PermissionDenied || h.read("https___vault.example.org_v1.jwt") != "" {
-		t.Errorf("FetchJWTSVID(a withdrawn audience) = %v, want %v and an empty file", err, codes.PermissionDenied)
-	}
+	// The node can report the withdrawal a moment before it delivers the task's new files.
+	testcluster.Await(t, limit, func() error {
+		_, err := h.fetch(vaultAudience)
+		file := h.read("https___vault.example.org_v1.jwt")
+		if status.Code(err) != codes.PermissionDenied || file != "" {
+			return fmt.Errorf("FetchJWTSVID(a withdrawn audience) = %v and a file of %d bytes, want %v and an empty file",
+				status.Code(err), len(file), codes.PermissionDenied)
+		}
+		return nil
+	})
 	if out, _, _ := m.Try("status"); !strings.Contains(out, "app ("+vaultAudience+")") || h.token() != third {
 		t.Errorf("the other token has changed, or the status does not name the withdrawn audience:\n%s", out)
 	}

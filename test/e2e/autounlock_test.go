@@ -139,6 +139,8 @@ func TestI9AutoUnlockFollowsTheCluster(t *testing.T) {
 	if m1.keyFile().HasHostKey() || m3.keyFile().HasHostKey() {
 		t.Error("a key file has a host key after the ban")
 	}
+	// m3 logs what the other managers have reported before it reaches either state.
+	m3.shows(`State: +running|forbidden automatic unlock`)
 	// On a stalled machine, no answer of the others may have come in time.
 	if log, _ := os.ReadFile(m3.LogPath); strings.Contains(string(log), "that another manager reported") {
 		m3.shows(`(?s)State: +locked.*forbidden automatic unlock while this manager was down`)

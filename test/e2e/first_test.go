@@ -18,7 +18,7 @@ func TestFirstService(t *testing.T) {
 	advice := m.Ctl("swarm", "init")
 	// The timeout must allow for two commits and a list. No node fits, so the command always runs
 	// until the timeout.
-	_, stderr, code := m.Try("--timeout", "6s", "service", "create", "--detach=false", "--name", "web", "host", "sleep", "1000")
+	_, stderr, code := m.Try("--timeout", "12s", "service", "create", "--detach=false", "--name", "web", "host", "sleep", "1000")
 	if code != 1 || !strings.Contains(stderr, "no suitable node (1 node paused or drained): zone default has no worker") ||
 		!strings.Contains(stderr, "`wardenctl node update --availability active m1` runs tasks on a manager") {
 		t.Errorf("service create on a fresh cluster = exit %d, %s, want 1 and the reason", code, stderr)

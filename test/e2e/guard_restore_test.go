@@ -50,7 +50,8 @@ func awaitStarts(t *testing.T, h *testcluster.Host, skip int, lines ...string) {
 func failRelease(t *testing.T, s signerDesk) {
 	t.Helper()
 	testcluster.AwaitOutput(t, s, `"completed"`, "service", "inspect", "api")
-	s.does("service update --detach --env-add RELEASE=bad api")
+	// The monitor period must outlast a late report of the failure.
+	s.does("service update --detach --update-monitor 1m --env-add RELEASE=bad api")
 	testcluster.AwaitOutput(t, s, "rollback_completed", "service", "inspect", "api")
 }
 

@@ -131,6 +131,7 @@ func TestTwoSignersAndCI(t *testing.T) {
 	testcluster.AwaitOutput(t, bob, "completed", "service", "inspect", "web")
 	both("remove the older order.*remove version 1 of secret token", "zone tidy", "pci")
 	bob.says(0, "nothing to remove", "zone tidy pci")
+	bob.verifies("web@")
 	bob.says(0, `"State":"current"`, "zone verify --format json pci")
 	both("remove service web", "service rm", "web")
 	both("removed secret token", "secret rm", "token")
@@ -167,6 +168,7 @@ func TestSignersRecover(t *testing.T) {
 	alice.does("config create --zone pci site -")
 	alice.does("network create --zone pci back")
 	alice.does("service create " + signedWeb)
+	alice.verifies("web@")
 
 	// The zone key is stolen.
 	stolen := filepath.Join(z.dir, "stolen.key")

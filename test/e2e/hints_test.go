@@ -21,20 +21,21 @@ func TestHintsAboutFailingTasks(t *testing.T) {
 	m.Ctl("swarm", "init")
 	w.Join(m.Token("worker"), m)
 	file := filepath.Join(t.TempDir(), "stack.yml")
-	write := func(command string) {
+	write := func(command, monitor string) {
 		if err := os.WriteFile(file, []byte(`
 services:
-  web: {image: host, x-warden: {host_program: true}, networks: [host], command: [sh, -c, "`+command+`"]}
+  web: {image: host, x-warden: {host_program: true}, networks: [host], command: [sh, -c, "`+command+`"],
+    deploy: {update_config: {monitor: `+monitor+`}}}
 networks: {host: {external: true}}
 `), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	deploy := []string{"stack", "deploy", "--detach=false", "-c", file, "app"}
-	write("exec sleep 1000")
+	write("exec sleep 1000", "1s")
 	m.Ctl(deploy...)
 	testcluster.AwaitOutput(t, m, `^completed`, "service", "inspect", "--format", "{{.UpdateStatus.State}}", "app_web")
-	write("exit 1")
+	write("exit 1", "1m") // The monitor period must outlast a late report of the failure.
 	for _, args := range [][]string{deploy, {"stack", "ps", "app"}, {"service", "ps", "app_web"}, {"service", "inspect", "--pretty", "app_web"},
 		{"service", "explain", "app_web"}, {"service", "rebalance", "app_web"}, {"status"}, {"service", "update", "--detach=false", "app_web"}} {
 		out, stderr, _ := m.Try(args...)

@@ -22,17 +22,11 @@ type taskSocket struct {
 	path string
 }
 
-// socketOfTask finds the socket in the root of the program that has the mark as its last argument.
+// socketOfTask finds the socket in the root of the program that has the mark as an argument.
 func socketOfTask(t *testing.T, mark, target string) taskSocket {
 	t.Helper()
-	found, _ := filepath.Glob("/proc/[0-9]*/cmdline")
-	for _, path := range found {
-		if b, _ := os.ReadFile(path); strings.HasPrefix(string(b), "sh\x00") && strings.HasSuffix(string(b), mark+"\x00") {
-			return taskSocket{t, filepath.Join(filepath.Dir(path), "root", target)}
-		}
-	}
-	t.Fatalf("no program has the mark %s", mark)
-	return taskSocket{}
+	pid := awaitPids(t, mark, 1)[0]
+	return taskSocket{t, fmt.Sprintf("/proc/%d/root%s", pid, target)}
 }
 
 // await repeats a request until its answer has the status and the text n times. No answer may have

@@ -1,8 +1,10 @@
 package e2e
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"warden/test/testcluster"
 )
@@ -72,8 +74,17 @@ func TestRounds(t *testing.T) {
 	// Each run takes longer than the period, and fails if another run holds the lock.
 	lock := "exec python3 -c 'import socket, time; s = socket.socket(socket.AF_UNIX); s.bind(b\"\\0" + leader.ID() + "\"); time.sleep(1.5)'"
 	m.Ctl("service", "create", "--name", "slow", "--every", "1s", "host", "sh", "-c", lock)
-	testcluster.AwaitCount(t, m, "Complete", 3, "service", "ps", "slow")
-	testcluster.NoFailedTask(t, m.Ctl("service", "ps", "slow"))
+	// Only the last three ended tasks are kept, so each poll looks for a failed one.
+	testcluster.Await(t, 2*time.Minute, func() error {
+		states := m.Ctl("service", "ps", "--format", "{{.CurrentState}} {{.Error}}", "slow")
+		if testcluster.HasFailedTask(states) {
+			t.Fatalf("the tasks of slow =\n%swant no failed one", states)
+		}
+		if strings.Count(states, "Complete ") < 3 {
+			return fmt.Errorf("the tasks of slow =\n%swant three that have completed", states)
+		}
+		return nil
+	})
 	m.Ctl("service", "update", "--schedule", " 30 4 29 FEB * ", "--time-zone", "Asia/Tokyo", "slow")
 	testcluster.AwaitOutput(t, m, `Cron: +30 4 29 feb \*\s+Time Zone: +Asia/Tokyo`, "service", "inspect", "--pretty", "slow")
 	testcluster.AwaitOutput(t, m, `slow .*next round: `, "service", "ls")

@@ -128,6 +128,7 @@ func TestStackOrder(t *testing.T) {
 		t.Fatalf("the interrupted deploy = exit %d\n%s", code, deploy.Output())
 	}
 	migration := r.task("shop_migrate")
+	testcluster.AwaitRunning(t, r, "shop_migrate", 1) // Its log can arrive before its state.
 	// The task may end before the command does.
 	r.Try("service", "exec", "shop_migrate", "touch", "/tmp/go")
 	r.says(0, r.args("3", slow), "updated service shop_web")

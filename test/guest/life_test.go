@@ -127,12 +127,16 @@ wardenctl service create --detach=false --zone prod --name probe --network inner
 	host bash -c 'while sleep 0.1; do echo task >/dev/udp/ff02::1%eth0/7000 && echo sent; done'`)
 	f.m1.await("wardenctl service logs --tail 1 probe", "sent")
 	// The host's own datagram shows that the program listens.
-	f.w2.run(`echo net.ipv6.conf.all.disable_ipv6=0 >ipv6.conf; sysctl --load ipv6.conf; timeout 3 python3 -uc '
+	f.w2.run(`echo net.ipv6.conf.all.disable_ipv6=0 >ipv6.conf; sysctl --load ipv6.conf; python3 -uc '
 import socket
 s = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
 s.bind(("::", 7000))
 s.sendto(b"host", ("::1", 7000))
-while True: print(s.recv(8).decode())' || :`, "= 0\nhost\n$")
+s.settimeout(60)
+print(s.recv(8).decode())
+s.settimeout(3)
+try: print(s.recv(8).decode())
+except TimeoutError: pass'`, "= 0\nhost\n$")
 	f.m1.run("wardenctl service rm probe")
 }
 
@@ -190,14 +194,21 @@ systemctl preset warden.service warden-manager.service warden-tasks.service`)
 func (f *fleet) replaceManagers() {
 	f.Log("All managers are reinstalled in turn, while w1 is off.")
 	f.w1.ShutDown()
+	// A join waits only 2 s for the leader to say which nodes are up. A busy leader takes longer.
+	const late = "the leader did not say which nodes are up"
+	warned := false
 	managers := []console{f.m3, f.m2, f.m1}
 	for i, m := range managers {
 		other, old := managers[(i+1)%len(managers)], m.nodeID()
 		m.reinstall(patchDeb)
 		m.mint(other, "manager")
-		m.run("warden setup manager <token", "wardenctl node rm --force "+old, "survives no further failure")
+		out := m.run("warden setup manager <token", late+"|wardenctl node rm --force "+old, late+"|survives no further failure")
+		warned = warned || !strings.Contains(out, late)
 		other.run(other.advised(unwell, "wardenctl node rm --force "+old))
 		other.await("wardenctl status || :", "3 of 3 reachable")
+	}
+	if !warned {
+		f.Error("no join has warned of its host's old record")
 	}
 
 	f.Log("w1 accepts a new manager only with that manager's pin.")

@@ -24,6 +24,9 @@ func TestMain(m *testing.M) { bed.Main(); leaktest.Main(m) }
 // limit is how long the story waits for something that takes seconds on a real host.
 const limit = 2 * time.Minute
 
+// patience is how long the client and the tasks wait for one answer on a busy machine.
+const patience = 30 * time.Second
+
 // The client imitates these hosts.
 const (
 	legacyName          = "legacy.example"
@@ -65,7 +68,7 @@ func newStory(t *testing.T, onDocker bool) *story {
 	s.m, s.w = b.Host("m1", options...), b.Host("w1", options...)
 	s.hosts = []*bed.Host{s.m, s.w}
 	echo := b.Echo(s.m, s.w, s.client)
-	s.client.Patience(30 * time.Second)
+	s.client.Patience(patience)
 	s.client.Imitate(behindNAT64, private, metadata, metadataBehindNAT64)
 	s.client.Serve("outside", strconv.Itoa(httpsPort), strconv.Itoa(sshPort))
 	s.serveDNS64()
@@ -140,7 +143,7 @@ func answerDNS64(w dns.ResponseWriter, query *dns.Msg) {
 
 func (s *story) create(name, flags string, ports ...string) {
 	s.t.Helper()
-	create := strings.Fields("service create --detach --env GOMAXPROCS=1 --name " + name + " " + flags)
+	create := strings.Fields("service create --detach --env GOMAXPROCS=1 --env ECHO_TIMEOUT=" + patience.String() + " --name " + name + " " + flags)
 	s.m.Ctl(slices.Concat(create, s.program, []string{"serve", name}, ports)...)
 }
 

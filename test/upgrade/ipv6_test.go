@@ -17,6 +17,7 @@ func TestNodesWithoutIPv6(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
 	client := b.Client("client")
+	client.Patience(patience)
 	m, off := b.Host("m1", bed.WithIPv6()), b.Host("four")
 	old := b.Host("old", bed.WithIPv6(), bed.WithPrograms(released(t, fifthRelease)))
 	hosts := []*bed.Host{m, off, old}

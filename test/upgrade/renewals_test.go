@@ -79,7 +79,8 @@ func TestUpgradeWithRenewals(t *testing.T) {
 	signer.refuses("zone update --ipv6 allow pci", "node g1 is too old")
 	m[0].Tool = c.old
 	upgrade(c.w, c.g)
-	signer.Ctl("zone", "update", "--yes", "--ipv6", "allow", "pci")
+	// The managers store a node's new version a moment after the node is back.
+	testcluster.AwaitSuccess(t, signer, "zone", "update", "--yes", "--ipv6", "allow", "pci")
 	c.dana.bin = ""
 	testcluster.AwaitSuccess(t, &c.dana, "zone", "verify", "--hosts", "g1", "pci")
 	c.rotate("by the new wardenctl")
