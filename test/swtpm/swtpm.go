@@ -1,0 +1,78 @@
+// Package swtpm gives a test a TPM 2 of its own: the emulator swtpm, on a Unix socket.
+package swtpm
+
+import (
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"warden/test/testcluster"
+)
+
+// TPM is one emulator. It is not safe for concurrent use.
+type TPM struct {
+	// Socket is a value for --tpm2-device.
+	Socket string
+
+	t   testing.TB
+	cmd *exec.Cmd // nil while the TPM has no power
+}
+
+// New starts a TPM that ends with the test, or skips the test if swtpm is missing.
+func New(t testing.TB) *TPM {
+	t.Helper()
+	testcluster.Need(t, "swtpm")
+	dir, err := os.MkdirTemp("", "tpm") // The path of t.TempDir can be too long for a socket.
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := &TPM{Socket: filepath.Join(dir, "socket"), t: t}
+	t.Cleanup(func() { m.Kill(); os.RemoveAll(dir) })
+	m.Start()
+	return m
+}
+
+// Start powers the TPM on, with the state that it had.
+func (m *TPM) Start() {
+	m.t.Helper()
+	m.cmd = exec.Command("swtpm", "socket", "--tpm2", "--tpmstate", "dir="+filepath.Dir(m.Socket), "--flags", "not-need-init,startup-clear",
+		"--server", "type=unixio,path="+m.Socket, "--ctrl", "type=unixio,path="+m.Socket+".ctrl")
+	m.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := m.cmd.Start(); err != nil {
+		m.t.Fatal(err)
+	}
+	testcluster.Await(m.t, time.Minute, func() error {
+		conn, err := net.Dial("unix", m.Socket)
+		if err == nil {
+			conn.Close()
+		}
+		return err
+	})
+}
+
+// Kill cuts the TPM's power, and removes its socket. It does nothing if the TPM is off.
+func (m *TPM) Kill() {
+	if m.cmd == nil {
+		return
+	}
+	_ = m.cmd.Process.Kill()
+	_ = m.cmd.Wait()
+	m.cmd = nil
+	os.Remove(m.Socket)
+}
+
+// Tool runs a program of tpm2-tools on the TPM, and returns its output.
+func (m *TPM) Tool(program string, args ...string) []byte {
+	m.t.Helper()
+	cmd := exec.Command(program, args...)
+	cmd.Env = append(os.Environ(), "TPM2TOOLS_TCTI=swtpm:path="+m.Socket)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		m.t.Fatalf("%s %q = %v: %s", program, args, err, out)
+	}
+	return out
+}
