@@ -10,7 +10,8 @@
 // the unencrypted part of the file.
 //
 // For automatic unlock, the file has a second box, which is sealed to a [HostKey]. The private half
-// of that key is in the file too, wrapped by a program (package autolock/program).
+// of that key is in the file too, wrapped by a program (package autolock/program) or a TPM. A
+// sealed worker's file has only such a box.
 //
 // The package does not verify certificate chains (package ca does) and does not open logs. It does
 // not choose the recipient, which must come from sealed state and never from an unencrypted file.

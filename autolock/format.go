@@ -2,6 +2,7 @@ package autolock
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/pem"
 	"maps"
@@ -15,18 +16,22 @@ import (
 //
 //	WARDEN KEY FILE          headers Version, Cluster, Node and Role;
 //	                         Recipient and Key-Id if the file is sealed;
-//	                         Lock-Generation and Dek-Generation unless they are 0
+//	                         Lock-Generation and Dek-Generation unless they are 0;
+//	                         in version 4: Guarded and Key-Was-Clear if they apply
 //	CERTIFICATE …            leaf, issuing CA, root
 //	PRIVATE KEY              if not sealed: the node key as PKCS #8
 //	WARDEN DEK               if not sealed, on managers: a Tink keyset; headers Cluster and Node
 //	WARDEN SEALED IDENTITY   if sealed: an anonymous box with the node key and the DEK
-//	WARDEN HOST KEY          in version 2: 32 bytes of public key, then the wrapped private key
-//	WARDEN SEALED IDENTITY   in version 2: a second box with the same content, for the host key
+//	WARDEN HOST KEY          in versions 2 and 4: 32 bytes of public key, then the wrapped private key
+//	WARDEN SEALED IDENTITY   in versions 2 and 4: the keys in a box for the host key
 //	WARDEN DIGEST            SHA-256 of all preceding bytes; detects damage, but not tampering
 //
-// Only a file with a host key has version 2, so that older daemons can read all other files.
-// The file of a guarded node has version 3 and the blocks of version 1. Older daemons must refuse
-// that file, because they would obey the managers.
+// Only a manager's file with a host key has version 2, so that older daemons can read all other
+// files. The file of a guarded node has version 3 and the blocks of version 1. Older daemons must
+// refuse that file, because they would obey the managers.
+//
+// The file of a sealed worker has version 4. Its only box is that for the host key, and has the zone
+// keys in the place of the DEK.
 const (
 	blockHeader = "WARDEN KEY FILE"
 	blockCert   = "CERTIFICATE"
@@ -39,9 +44,12 @@ const (
 	version        = "1"
 	versionHost    = "2"
 	versionGuarded = "3"
+	versionWorker  = "4"
 
-	headerLock = "Lock-Generation"
-	headerDEK  = "Dek-Generation"
+	headerLock     = "Lock-Generation"
+	headerDEK      = "Dek-Generation"
+	headerGuarded  = "Guarded"
+	headerWasClear = "Key-Was-Clear"
 )
 
 const opParse = "parsing"
@@ -50,9 +58,9 @@ const opParse = "parsing"
 // CodeInvalid, CodeForeign.
 func formatKeyFile(id Identity, to *Recipient) ([]byte, error) {
 	if to != nil && id.Role != roleManager {
-		return nil, warden.Errorf(warden.CodeInvalid, "formatting", "the file of a %s is never sealed", id.Role)
+		return nil, warden.Errorf(warden.CodeInvalid, "formatting", "the file of a %s is never sealed to the unlock key", id.Role)
 	}
-	if to == nil && id.HostKey != nil {
+	if to == nil && id.HostKey != nil && !id.IsSealedWorker() {
 		return nil, warden.Errorf(warden.CodeInvalid, "formatting", "only a sealed file can have a host key")
 	}
 	blocks := []*pem.Block{{Type: blockHeader, Headers: headers(id, to)}}
@@ -64,6 +72,7 @@ func formatKeyFile(id Identity, to *Recipient) ([]byte, error) {
 		// Run the reader's checks, so that a bad file never prevents the next start.
 		checked, err := withKeys(id, nodeKey, dek)
 		checked.Key.Wipe()
+		checked.ZoneKeys.Wipe()
 		if err != nil {
 			return err
 		}
@@ -74,17 +83,18 @@ func formatKeyFile(id Identity, to *Recipient) ([]byte, error) {
 				return err
 			}
 			blocks = append(blocks, &pem.Block{Type: blockSealed, Bytes: sealed})
-			if h := id.HostKey; h != nil {
-				sealed, err = seal(binding(id, *to), nodeKey, dek, h.recipient)
-				if err != nil {
-					return err
-				}
-				blocks = append(blocks, &pem.Block{Type: blockHost, Bytes: slices.Concat(h.recipient[:], h.wrapped)}, &pem.Block{Type: blockSealed, Bytes: sealed})
-			}
+		case id.IsSealedWorker():
 		case id.Role == roleManager:
 			blocks = append(blocks, &pem.Block{Type: blockKey, Bytes: nodeKey}, &pem.Block{Type: blockDEK, Headers: dekHeaders(id), Bytes: dek})
 		default:
 			blocks = append(blocks, &pem.Block{Type: blockKey, Bytes: nodeKey})
+		}
+		if h := id.HostKey; h != nil {
+			sealed, err := seal(binding(id, *cmp.Or(to, &h.recipient)), nodeKey, dek, h.recipient)
+			if err != nil {
+				return err
+			}
+			blocks = append(blocks, &pem.Block{Type: blockHost, Bytes: slices.Concat(h.recipient[:], h.wrapped)}, &pem.Block{Type: blockSealed, Bytes: sealed})
 		}
 		file = encode(blocks)
 		return nil
@@ -121,7 +131,8 @@ func ParseKeyFile(data []byte) (*KeyFile, error) {
 	}()
 	head, blocks := blocks[0], blocks[1:]
 	id := Identity{ClusterID: head.Headers["Cluster"], NodeID: head.Headers["Node"], Role: head.Headers["Role"]}
-	id.Guarded = head.Headers["Version"] == versionGuarded
+	id.Guarded = head.Headers["Version"] == versionGuarded || head.Headers[headerGuarded] != ""
+	id.KeyWasClear = head.Headers[headerWasClear] != ""
 	// A missing header means 0. The comparison of headers below catches a malformed number.
 	id.LockGeneration, _ = strconv.ParseUint(head.Headers[headerLock], 10, 64)
 	id.DEKGeneration, _ = strconv.ParseUint(head.Headers[headerDEK], 10, 64)
@@ -134,7 +145,7 @@ func ParseKeyFile(data []byte) (*KeyFile, error) {
 		to = (*Recipient)(public)
 	}
 	var hostBox []byte
-	if to != nil && endsWithHostKey(blocks) {
+	if (to != nil || id.Role == roleWorker) && endsWithHostKey(blocks) {
 		n := len(blocks) - 2
 		id.HostKey = &HostKey{Recipient(blocks[n].Bytes), blocks[n].Bytes[keySize:]}
 		hostBox, blocks = blocks[n+1].Bytes, blocks[:n]
@@ -154,12 +165,15 @@ func ParseKeyFile(data []byte) (*KeyFile, error) {
 	case to != nil && id.Role == roleManager && are(blocks, blockSealed):
 		file.Locked, file.KeyID, file.recipient, file.box = true, to.KeyID(), *to, blocks[0].Bytes
 		return file, nil
+	case to == nil && id.IsSealedWorker() && len(blocks) == 0:
+		file.Locked, file.recipient = true, id.HostKey.recipient
+		return file, nil
 	case to == nil && id.Role == roleManager && are(blocks, blockKey, blockDEK):
 		if !maps.Equal(blocks[1].Headers, dekHeaders(id)) {
 			return nil, warden.Errorf(warden.CodeForeign, opParse, "the DEK belongs to another node")
 		}
 		file.identity, err = withKeys(id, blocks[0].Bytes, blocks[1].Bytes)
-	case to == nil && id.Role == roleWorker && are(blocks, blockKey):
+	case to == nil && id.Role == roleWorker && id.HostKey == nil && are(blocks, blockKey):
 		file.identity, err = withKeys(id, blocks[0].Bytes, nil)
 	default:
 		return nil, warden.Errorf(warden.CodeCorrupt, opParse, "its PEM blocks are not those of a %s's key file", id.Role)
@@ -187,11 +201,19 @@ func headers(id Identity, to *Recipient) map[string]string {
 	if to != nil {
 		h["Recipient"], h["Key-Id"] = warden.Base36(to[:], keyWidth), to.KeyID()
 	}
-	if id.HostKey != nil {
-		h["Version"] = versionHost
-	}
-	if id.Guarded {
+	switch {
+	case id.IsSealedWorker():
+		h["Version"] = versionWorker
+		if id.Guarded {
+			h[headerGuarded] = "yes"
+		}
+		if id.KeyWasClear {
+			h[headerWasClear] = "yes"
+		}
+	case id.Guarded:
 		h["Version"] = versionGuarded
+	case id.HostKey != nil:
+		h["Version"] = versionHost
 	}
 	for name, generation := range map[string]uint64{headerLock: id.LockGeneration, headerDEK: id.DEKGeneration} {
 		if generation != 0 {
@@ -230,8 +252,8 @@ func decode(data []byte) ([]*pem.Block, error) {
 	if len(blocks) < 2 || blocks[0].Type != blockHeader {
 		return nil, warden.Errorf(warden.CodeCorrupt, opParse, "it does not start like a key file")
 	}
-	if v := blocks[0].Headers["Version"]; v != version && v != versionHost && v != versionGuarded {
-		return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, opParse, "its version is %.20q; this version of Warden reads %q to %q", v, version, versionGuarded),
+	if v := blocks[0].Headers["Version"]; !slices.Contains([]string{version, versionHost, versionGuarded, versionWorker}, v) {
+		return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, opParse, "its version is %.20q; this version of Warden reads %q to %q", v, version, versionWorker),
 			"use the version of Warden that wrote the file, or a newer one")
 	}
 	encoded := encode(blocks)

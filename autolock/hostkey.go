@@ -8,17 +8,17 @@ import (
 	"warden"
 )
 
-// HostKey is an X25519 key pair with which one manager unlocks itself. The private half exists only
-// in wrapped form, so a HostKey holds no secret. It is immutable.
+// HostKey is an X25519 key pair with which one node opens its own key file. The private half exists
+// only in wrapped form, so a HostKey holds no secret. It is immutable.
 //
-// A host key must be replaced together with the DEK. Otherwise whoever has unwrapped the host key
+// A manager's host key must be replaced together with the DEK. Otherwise whoever has unwrapped the host key
 // of an old disk image could open later key files.
 type HostKey struct {
 	recipient Recipient
 	wrapped   []byte
 }
 
-// A Wrapper encrypts and decrypts with a key that is not on the manager's disk. Its methods must
+// A Wrapper encrypts and decrypts with a key that is not on the node's disk. Its methods must
 // neither retain nor change their argument.
 type Wrapper interface {
 	Wrap(key []byte) (wrapped []byte, err error)
@@ -90,7 +90,7 @@ func (h *HostKey) unwrap(w Wrapper) (UnlockKey, error) {
 		"correct the program: with the argument unwrap, it must print the input of wrap and nothing else")
 }
 
-// HasHostKey reports whether the file has a second box, which UnlockWith can open.
+// HasHostKey reports whether the file has a box that UnlockWith can open.
 func (f *KeyFile) HasHostKey() bool { return f.identity.HostKey != nil }
 
 // UnlockWith opens a locked file with its host key. It authenticates the same fields as Unlock.

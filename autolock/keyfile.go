@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/binary"
+	"fmt"
 	"slices"
 
 	"golang.org/x/crypto/cryptobyte"
@@ -38,12 +39,21 @@ type Identity struct {
 	// file is up to date with. They are 0 for workers. In a sealed file they are authenticated.
 	LockGeneration, DEKGeneration uint64
 
-	// HostKey also opens a sealed file, unless it is nil. A file that is not sealed has none.
+	// HostKey also opens a manager's sealed file, unless it is nil. A manager's file that is not
+	// sealed has none. A worker's file is sealed if it has one.
 	HostKey *HostKey
 
 	// Guarded is set for a node of a guarded zone, which is always a worker.
 	Guarded bool
+
+	// Only the file of a sealed worker stores these two fields. ZoneKeys is the content of a guarded
+	// node's zone key file. KeyWasClear says that an earlier file had the same Key in clear.
+	ZoneKeys    sensitive.Bytes
+	KeyWasClear bool
 }
+
+// IsSealedWorker reports whether only the host key opens the file of this identity.
+func (id Identity) IsSealedWorker() bool { return id.Role == roleWorker && id.HostKey != nil }
 
 // KeyFile is a parsed key file. If the file is locked, its fields are not authenticated until
 // Unlock succeeds.
@@ -52,18 +62,19 @@ type KeyFile struct {
 	Chain                   [][]byte
 	Locked                  bool
 	Guarded                 bool
-	KeyID                   string // ID of the unlock key that opens the file; "" unless Locked
+	KeyID                   string // ID of the unlock key that opens the file; "" unless a manager is Locked
 
 	path      string    // for messages; "" if it was not read from a file
 	identity  Identity  // lacks its keys if Locked
-	recipient Recipient // set only if Locked
-	box       []byte    // the sealed keys; set only if Locked
+	recipient Recipient // set only if Locked; for a worker, its host key
+	box       []byte    // the sealed keys; set only if a manager is Locked
 	hostBox   []byte    // the same keys, sealed to identity.HostKey
 }
 
 // WriteKeyFile atomically writes id to path with mode 0600. After a crash, either the old file or
 // the new one exists. If to is not nil, the keys are sealed to that recipient and the file reveals
-// no secret. A worker has no keyring, and its file is never sealed. ReadKeyFile is the inverse.
+// no secret. A worker has no keyring, and its file is sealed only to its host key. ReadKeyFile is
+// the inverse.
 //
 // Errors: CodeInvalid and CodeForeign if the parts of id do not belong together, by the same checks
 // as in ReadKeyFile; the errors of durable.WriteFile, after which the file may or may not have been
@@ -116,10 +127,10 @@ func restoreHint(path string) string {
 		"or replace the node as \"Damaged files\" in the manual says, which keeps its volumes"
 }
 
-// Recipient returns the public key that a locked file is sealed to, or nil if the file is not
-// locked. The value is not authenticated until Unlock succeeds.
+// Recipient returns the public key that a manager's locked file is sealed to, or nil for any other
+// file. The value is not authenticated until Unlock succeeds.
 func (f *KeyFile) Recipient() *Recipient {
-	if !f.Locked {
+	if !f.Locked || f.Role != roleManager {
 		return nil
 	}
 	to := f.recipient
@@ -129,6 +140,9 @@ func (f *KeyFile) Recipient() *Recipient {
 // Identity returns the content of a file that is not locked. The results of all calls share their
 // keys, so wiping one result wipes all. Errors: CodeLocked.
 func (f *KeyFile) Identity() (Identity, error) {
+	if f.identity.IsSealedWorker() {
+		return Identity{}, warden.Errorf(warden.CodeLocked, "reading the keys of node "+f.NodeID, "they are sealed to its host")
+	}
 	if f.Locked {
 		return Identity{}, warden.Hint(warden.Errorf(warden.CodeLocked, "reading the keys of node "+f.NodeID,
 			"they are locked with the unlock key whose ID is %s", f.KeyID), unlockHint)
@@ -140,11 +154,11 @@ func (f *KeyFile) Identity() (Identity, error) {
 //
 // Errors: CodeWrongUnlock, with the ID of the right key in the hint; CodeForeign if the sealed part
 // was made for another node, certificate or unlock key than the unencrypted part names;
-// CodeCorrupt; CodeInvalid if the file is not locked.
+// CodeCorrupt; CodeInvalid if the file is not locked with an unlock key.
 func (f *KeyFile) Unlock(key UnlockKey) (Identity, error) {
 	op := "unlocking node " + f.NodeID
-	if !f.Locked {
-		return Identity{}, warden.Errorf(warden.CodeInvalid, op, "it is not locked")
+	if f.Recipient() == nil {
+		return Identity{}, warden.Errorf(warden.CodeInvalid, op, "it is not locked with an unlock key")
 	}
 	if key.recipient != f.recipient {
 		return Identity{}, warden.Hint(warden.Errorf(warden.CodeWrongUnlock, op, "the given key, whose ID is %s, does not match", key.recipient.KeyID()),
@@ -213,7 +227,8 @@ func seal(bound, nodeKey, dek []byte, to Recipient) ([]byte, error) {
 //
 // A host key adds a last field with its public half and the SHA-256 of its wrapped half. Without
 // that field, whoever can write to the disk could plant a host key, and the next renewal would seal
-// the DEK to it.
+// the DEK to it. For a sealed worker, the host key is also the recipient, and one more field has the
+// headers of version 4.
 func binding(id Identity, to Recipient) []byte {
 	fields := [][]byte{[]byte("warden key file 1: node key and DEK"), []byte(id.ClusterID), []byte(id.NodeID), []byte(id.Role), []byte(to.KeyID()), to[:]}
 	if id.LockGeneration != 0 || id.DEKGeneration != 0 {
@@ -227,6 +242,9 @@ func binding(id Identity, to Recipient) []byte {
 		sum := sha256.Sum256(h.wrapped)
 		fields = append(fields, slices.Concat(h.recipient[:], sum[:]))
 	}
+	if id.IsSealedWorker() {
+		fields = append(fields, fmt.Appendf(nil, "guarded %t, key was clear %t", id.Guarded, id.KeyWasClear))
+	}
 	var b cryptobyte.Builder
 	b.AddUint8(uint8(len(fields)))
 	for _, field := range fields {
@@ -235,8 +253,8 @@ func binding(id Identity, to Recipient) []byte {
 	return b.BytesOrPanic() // cannot overflow: IDs have 25 characters, hashes 32 bytes
 }
 
-// withKeys checks that the keys belong to id, and returns id with copies of them. dek is used only
-// for managers. Errors: CodeCorrupt, CodeForeign.
+// withKeys checks that the keys belong to id, and returns id with copies of them. For a
+// worker, dek is empty or has the zone keys. Errors: CodeCorrupt, CodeForeign.
 func withKeys(id Identity, nodeKey, dek []byte) (Identity, error) {
 	leaf, err := checkClear(id)
 	if err != nil {
@@ -251,6 +269,12 @@ func withKeys(id Identity, nodeKey, dek []byte) (Identity, error) {
 			return Identity{}, err
 		}
 		id.Keyring = &Keyring{set}
+	}
+	if id.IsSealedWorker() && id.Guarded {
+		if len(dek) == 0 {
+			return Identity{}, warden.Errorf(warden.CodeCorrupt, "", "a guarded node needs its zone keys")
+		}
+		id.ZoneKeys = sensitive.New(bytes.Clone(dek))
 	}
 	id.Key = sensitive.New(bytes.Clone(nodeKey))
 	return id, nil
@@ -321,12 +345,18 @@ func checkNodeKey(der []byte, leaf *x509.Certificate) error {
 	return nil
 }
 
-// keysOf calls f with the unencrypted node key and DEK, which f must not retain. Errors:
-// CodeInvalid if a manager has no keyring or a worker has one; the errors of f.
+// keysOf calls f with the unencrypted node key and DEK, which f must not retain. A sealed worker's
+// zone keys take the place of the DEK. Errors: CodeInvalid if a manager has no keyring or a worker
+// has one; the errors of f.
 func keysOf(id Identity, f func(nodeKey, dek []byte) error) error {
 	const op = "taking the keys of an identity"
 	if (id.Keyring != nil) != (id.Role == roleManager) {
 		return warden.Errorf(warden.CodeInvalid, op, "a manager must have a keyring, and a worker must not")
+	}
+	if id.IsSealedWorker() && id.Guarded {
+		return id.ZoneKeys.Use(func(zoneKeys []byte) error {
+			return id.Key.Use(func(nodeKey []byte) error { return f(nodeKey, zoneKeys) })
+		})
 	}
 	var dek []byte
 	if id.Keyring != nil {
