@@ -284,4 +284,6 @@ const (
 	JoinRecordVersion = 15
 	// CompanyCAVersion adds the company CA, and the second certificate that it gives to tasks.
 	CompanyCAVersion = 15
+	// SealVersion lets a node seal its keys to its TPM, and take tokens and zone keys in boxes.
+	SealVersion = 15
 )

@@ -26,8 +26,10 @@ const (
 type GuardSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pin   []byte                 `protobuf:"bytes,1,opt,name=pin,proto3" json:"pin,omitempty"`
-	// The content of a zone key file.
-	Keys          []byte `protobuf:"bytes,2,opt,name=keys,proto3" json:"keys,omitempty"`
+	// The content of a zone key file, or a text with a box of it for the host's TPM.
+	Keys []byte `protobuf:"bytes,2,opt,name=keys,proto3" json:"keys,omitempty"`
+	// The absolute path of the file that has the keys in clear, if that file is on the daemon's host.
+	KeyFile       string `protobuf:"bytes,3,opt,name=key_file,json=keyFile,proto3" json:"key_file,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -74,6 +76,13 @@ func (x *GuardSettings) GetKeys() []byte {
 		return x.Keys
 	}
 	return nil
+}
+
+func (x *GuardSettings) GetKeyFile() string {
+	if x != nil {
+		return x.KeyFile
+	}
+	return ""
 }
 
 // HostGuard describes a guarded host.
@@ -1421,10 +1430,11 @@ const file_local_proto_rawDesc = "" +
 	"\n" +
 	"\vlocal.proto\x12\twarden.v1\x1a\x10call_rules.proto\x1a\robjects.proto\x1a\rcontrol.proto\x1a\n" +
 	"join.proto\x1a\n" +
-	"node.proto\"5\n" +
+	"node.proto\"P\n" +
 	"\rGuardSettings\x12\x10\n" +
 	"\x03pin\x18\x01 \x01(\fR\x03pin\x12\x12\n" +
-	"\x04keys\x18\x02 \x01(\fR\x04keys\"\xa0\x01\n" +
+	"\x04keys\x18\x02 \x01(\fR\x04keys\x12\x19\n" +
+	"\bkey_file\x18\x03 \x01(\tR\akeyFile\"\xa0\x01\n" +
 	"\tHostGuard\x12\x12\n" +
 	"\x04zone\x18\x01 \x01(\tR\x04zone\x12\x10\n" +
 	"\x03pin\x18\x02 \x01(\fR\x03pin\x12\x17\n" +

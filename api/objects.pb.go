@@ -2996,8 +2996,11 @@ type NodeDescription struct {
 	// The protections that the node's tasks run without, because the host does not allow them.
 	// Requires apply version 14.
 	DroppedProtections []*DroppedProtection `protobuf:"bytes,250,rep,name=dropped_protections,json=droppedProtections,proto3" json:"dropped_protections,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Absent unless the node's key file is sealed to its TPM, or is meant to be.
+	// Requires apply version 15.
+	Seal          *KeySeal `protobuf:"bytes,260,opt,name=seal,proto3" json:"seal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeDescription) Reset() {
@@ -3191,6 +3194,96 @@ func (x *NodeDescription) GetDroppedProtections() []*DroppedProtection {
 	return nil
 }
 
+func (x *NodeDescription) GetSeal() *KeySeal {
+	if x != nil {
+		return x.Seal
+	}
+	return nil
+}
+
+// KeySeal is what a node says about the sealing of its key file. Managers cannot verify it.
+type KeySeal struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// True if the node's TPM opens its key file, and the file has no key in clear.
+	Sealed bool `protobuf:"varint,1,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	// True if the worker's present key was stored in clear before it was sealed. Managers then renew
+	// the node's certificate, which replaces the key.
+	KeyWasClear bool `protobuf:"varint,2,opt,name=key_was_clear,json=keyWasClear,proto3" json:"key_was_clear,omitempty"`
+	// The ID of the zone key that the charter names, if that key was on the node's disk in clear.
+	ClearZoneKey string `protobuf:"bytes,3,opt,name=clear_zone_key,json=clearZoneKey,proto3" json:"clear_zone_key,omitempty"`
+	// A file on the host that still has zone keys in clear.
+	ClearKeyFile string `protobuf:"bytes,4,opt,name=clear_key_file,json=clearKeyFile,proto3" json:"clear_key_file,omitempty"`
+	// Why a worker could not seal its key file, or why its TPM failed the last trial.
+	Failure       string `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeySeal) Reset() {
+	*x = KeySeal{}
+	mi := &file_objects_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeySeal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeySeal) ProtoMessage() {}
+
+func (x *KeySeal) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeySeal.ProtoReflect.Descriptor instead.
+func (*KeySeal) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *KeySeal) GetSealed() bool {
+	if x != nil {
+		return x.Sealed
+	}
+	return false
+}
+
+func (x *KeySeal) GetKeyWasClear() bool {
+	if x != nil {
+		return x.KeyWasClear
+	}
+	return false
+}
+
+func (x *KeySeal) GetClearZoneKey() string {
+	if x != nil {
+		return x.ClearZoneKey
+	}
+	return ""
+}
+
+func (x *KeySeal) GetClearKeyFile() string {
+	if x != nil {
+		return x.ClearKeyFile
+	}
+	return ""
+}
+
+func (x *KeySeal) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
 // DroppedProtection is a protection that a node cannot give its tasks.
 type DroppedProtection struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3204,7 +3297,7 @@ type DroppedProtection struct {
 
 func (x *DroppedProtection) Reset() {
 	*x = DroppedProtection{}
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3216,7 +3309,7 @@ func (x *DroppedProtection) String() string {
 func (*DroppedProtection) ProtoMessage() {}
 
 func (x *DroppedProtection) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3229,7 +3322,7 @@ func (x *DroppedProtection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DroppedProtection.ProtoReflect.Descriptor instead.
 func (*DroppedProtection) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{11}
+	return file_objects_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DroppedProtection) GetName() string {
@@ -3263,7 +3356,7 @@ type ShortDisk struct {
 
 func (x *ShortDisk) Reset() {
 	*x = ShortDisk{}
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3275,7 +3368,7 @@ func (x *ShortDisk) String() string {
 func (*ShortDisk) ProtoMessage() {}
 
 func (x *ShortDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3288,7 +3381,7 @@ func (x *ShortDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShortDisk.ProtoReflect.Descriptor instead.
 func (*ShortDisk) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{12}
+	return file_objects_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ShortDisk) GetPath() string {
@@ -3346,7 +3439,7 @@ type NetworkReport struct {
 
 func (x *NetworkReport) Reset() {
 	*x = NetworkReport{}
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3358,7 +3451,7 @@ func (x *NetworkReport) String() string {
 func (*NetworkReport) ProtoMessage() {}
 
 func (x *NetworkReport) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3371,7 +3464,7 @@ func (x *NetworkReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkReport.ProtoReflect.Descriptor instead.
 func (*NetworkReport) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{13}
+	return file_objects_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *NetworkReport) GetKeys() []*TunnelKey {
@@ -3439,7 +3532,7 @@ type HostFamilies struct {
 
 func (x *HostFamilies) Reset() {
 	*x = HostFamilies{}
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3451,7 +3544,7 @@ func (x *HostFamilies) String() string {
 func (*HostFamilies) ProtoMessage() {}
 
 func (x *HostFamilies) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3464,7 +3557,7 @@ func (x *HostFamilies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostFamilies.ProtoReflect.Descriptor instead.
 func (*HostFamilies) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{14}
+	return file_objects_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *HostFamilies) GetRoutesIpv4() bool {
@@ -3510,7 +3603,7 @@ type NetworkFinding struct {
 
 func (x *NetworkFinding) Reset() {
 	*x = NetworkFinding{}
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3522,7 +3615,7 @@ func (x *NetworkFinding) String() string {
 func (*NetworkFinding) ProtoMessage() {}
 
 func (x *NetworkFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3535,7 +3628,7 @@ func (x *NetworkFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkFinding.ProtoReflect.Descriptor instead.
 func (*NetworkFinding) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{15}
+	return file_objects_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *NetworkFinding) GetClass() string {
@@ -3577,7 +3670,7 @@ type WithheldPort struct {
 
 func (x *WithheldPort) Reset() {
 	*x = WithheldPort{}
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3589,7 +3682,7 @@ func (x *WithheldPort) String() string {
 func (*WithheldPort) ProtoMessage() {}
 
 func (x *WithheldPort) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3602,7 +3695,7 @@ func (x *WithheldPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithheldPort.ProtoReflect.Descriptor instead.
 func (*WithheldPort) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{16}
+	return file_objects_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WithheldPort) GetPort() *HostPort {
@@ -3634,7 +3727,7 @@ type TunnelKey struct {
 
 func (x *TunnelKey) Reset() {
 	*x = TunnelKey{}
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3646,7 +3739,7 @@ func (x *TunnelKey) String() string {
 func (*TunnelKey) ProtoMessage() {}
 
 func (x *TunnelKey) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3659,7 +3752,7 @@ func (x *TunnelKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TunnelKey.ProtoReflect.Descriptor instead.
 func (*TunnelKey) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{17}
+	return file_objects_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TunnelKey) GetEpoch() uint64 {
@@ -3699,7 +3792,7 @@ type NodeNetwork struct {
 
 func (x *NodeNetwork) Reset() {
 	*x = NodeNetwork{}
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3711,7 +3804,7 @@ func (x *NodeNetwork) String() string {
 func (*NodeNetwork) ProtoMessage() {}
 
 func (x *NodeNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3724,7 +3817,7 @@ func (x *NodeNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeNetwork.ProtoReflect.Descriptor instead.
 func (*NodeNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{18}
+	return file_objects_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NodeNetwork) GetNumber() uint32 {
@@ -3784,7 +3877,7 @@ type Ability struct {
 
 func (x *Ability) Reset() {
 	*x = Ability{}
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3796,7 +3889,7 @@ func (x *Ability) String() string {
 func (*Ability) ProtoMessage() {}
 
 func (x *Ability) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3809,7 +3902,7 @@ func (x *Ability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ability.ProtoReflect.Descriptor instead.
 func (*Ability) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{19}
+	return file_objects_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Ability) GetKind() string {
@@ -3976,7 +4069,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3988,7 +4081,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4001,7 +4094,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Node) GetId() string {
@@ -4238,7 +4331,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4250,7 +4343,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4263,7 +4356,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{21}
+	return file_objects_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *IssuedCertificate) GetSerial() []byte {
@@ -4346,7 +4439,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4358,7 +4451,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4371,7 +4464,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{22}
+	return file_objects_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Tombstone) GetId() string {
@@ -4522,7 +4615,7 @@ type ManagerKeys struct {
 
 func (x *ManagerKeys) Reset() {
 	*x = ManagerKeys{}
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4534,7 +4627,7 @@ func (x *ManagerKeys) String() string {
 func (*ManagerKeys) ProtoMessage() {}
 
 func (x *ManagerKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4547,7 +4640,7 @@ func (x *ManagerKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManagerKeys.ProtoReflect.Descriptor instead.
 func (*ManagerKeys) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{23}
+	return file_objects_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ManagerKeys) GetRoots() [][]byte {
@@ -4611,7 +4704,7 @@ type Zone struct {
 
 func (x *Zone) Reset() {
 	*x = Zone{}
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4623,7 +4716,7 @@ func (x *Zone) String() string {
 func (*Zone) ProtoMessage() {}
 
 func (x *Zone) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4636,7 +4729,7 @@ func (x *Zone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Zone.ProtoReflect.Descriptor instead.
 func (*Zone) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{24}
+	return file_objects_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Zone) GetId() string {
@@ -4739,7 +4832,7 @@ type ZoneGuard struct {
 
 func (x *ZoneGuard) Reset() {
 	*x = ZoneGuard{}
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4751,7 +4844,7 @@ func (x *ZoneGuard) String() string {
 func (*ZoneGuard) ProtoMessage() {}
 
 func (x *ZoneGuard) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4764,7 +4857,7 @@ func (x *ZoneGuard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneGuard.ProtoReflect.Descriptor instead.
 func (*ZoneGuard) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{25}
+	return file_objects_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ZoneGuard) GetLength() uint64 {
@@ -4805,7 +4898,7 @@ type CharterItem struct {
 
 func (x *CharterItem) Reset() {
 	*x = CharterItem{}
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4817,7 +4910,7 @@ func (x *CharterItem) String() string {
 func (*CharterItem) ProtoMessage() {}
 
 func (x *CharterItem) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4830,7 +4923,7 @@ func (x *CharterItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CharterItem.ProtoReflect.Descriptor instead.
 func (*CharterItem) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{26}
+	return file_objects_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CharterItem) GetId() string {
@@ -4886,7 +4979,7 @@ type GuardReport struct {
 
 func (x *GuardReport) Reset() {
 	*x = GuardReport{}
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4898,7 +4991,7 @@ func (x *GuardReport) String() string {
 func (*GuardReport) ProtoMessage() {}
 
 func (x *GuardReport) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4911,7 +5004,7 @@ func (x *GuardReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GuardReport.ProtoReflect.Descriptor instead.
 func (*GuardReport) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{27}
+	return file_objects_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GuardReport) GetLength() uint64 {
@@ -5024,7 +5117,7 @@ type TaskPolicy struct {
 
 func (x *TaskPolicy) Reset() {
 	*x = TaskPolicy{}
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5036,7 +5129,7 @@ func (x *TaskPolicy) String() string {
 func (*TaskPolicy) ProtoMessage() {}
 
 func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5049,7 +5142,7 @@ func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskPolicy.ProtoReflect.Descriptor instead.
 func (*TaskPolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{28}
+	return file_objects_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TaskPolicy) GetConfinement() Confinement {
@@ -5203,7 +5296,7 @@ type HostPort struct {
 
 func (x *HostPort) Reset() {
 	*x = HostPort{}
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5215,7 +5308,7 @@ func (x *HostPort) String() string {
 func (*HostPort) ProtoMessage() {}
 
 func (x *HostPort) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5228,7 +5321,7 @@ func (x *HostPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostPort.ProtoReflect.Descriptor instead.
 func (*HostPort) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{29}
+	return file_objects_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HostPort) GetProtocol() Protocol {
@@ -5283,7 +5376,7 @@ type Network struct {
 
 func (x *Network) Reset() {
 	*x = Network{}
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5295,7 +5388,7 @@ func (x *Network) String() string {
 func (*Network) ProtoMessage() {}
 
 func (x *Network) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5308,7 +5401,7 @@ func (x *Network) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Network.ProtoReflect.Descriptor instead.
 func (*Network) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{30}
+	return file_objects_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Network) GetId() string {
@@ -5414,7 +5507,7 @@ type AddressBlock struct {
 
 func (x *AddressBlock) Reset() {
 	*x = AddressBlock{}
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5426,7 +5519,7 @@ func (x *AddressBlock) String() string {
 func (*AddressBlock) ProtoMessage() {}
 
 func (x *AddressBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5439,7 +5532,7 @@ func (x *AddressBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressBlock.ProtoReflect.Descriptor instead.
 func (*AddressBlock) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{31}
+	return file_objects_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AddressBlock) GetId() string {
@@ -5526,7 +5619,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5538,7 +5631,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5551,7 +5644,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{32}
+	return file_objects_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Token) GetId() string {
@@ -5696,7 +5789,7 @@ type SecretReference struct {
 
 func (x *SecretReference) Reset() {
 	*x = SecretReference{}
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5708,7 +5801,7 @@ func (x *SecretReference) String() string {
 func (*SecretReference) ProtoMessage() {}
 
 func (x *SecretReference) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5721,7 +5814,7 @@ func (x *SecretReference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretReference.ProtoReflect.Descriptor instead.
 func (*SecretReference) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{33}
+	return file_objects_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SecretReference) GetSecretId() string {
@@ -5818,7 +5911,7 @@ type Resources struct {
 
 func (x *Resources) Reset() {
 	*x = Resources{}
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5830,7 +5923,7 @@ func (x *Resources) String() string {
 func (*Resources) ProtoMessage() {}
 
 func (x *Resources) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5843,7 +5936,7 @@ func (x *Resources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resources.ProtoReflect.Descriptor instead.
 func (*Resources) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{34}
+	return file_objects_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Resources) GetReserveNanoCpus() int64 {
@@ -5974,7 +6067,7 @@ type TaskSpec struct {
 
 func (x *TaskSpec) Reset() {
 	*x = TaskSpec{}
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5986,7 +6079,7 @@ func (x *TaskSpec) String() string {
 func (*TaskSpec) ProtoMessage() {}
 
 func (x *TaskSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5999,7 +6092,7 @@ func (x *TaskSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSpec.ProtoReflect.Descriptor instead.
 func (*TaskSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{35}
+	return file_objects_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TaskSpec) GetImage() string {
@@ -6232,7 +6325,7 @@ type LogLimits struct {
 
 func (x *LogLimits) Reset() {
 	*x = LogLimits{}
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6244,7 +6337,7 @@ func (x *LogLimits) String() string {
 func (*LogLimits) ProtoMessage() {}
 
 func (x *LogLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6257,7 +6350,7 @@ func (x *LogLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogLimits.ProtoReflect.Descriptor instead.
 func (*LogLimits) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{36}
+	return file_objects_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LogLimits) GetFileBytes() int64 {
@@ -6290,7 +6383,7 @@ type ImagePlatforms struct {
 
 func (x *ImagePlatforms) Reset() {
 	*x = ImagePlatforms{}
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6302,7 +6395,7 @@ func (x *ImagePlatforms) String() string {
 func (*ImagePlatforms) ProtoMessage() {}
 
 func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6315,7 +6408,7 @@ func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagePlatforms.ProtoReflect.Descriptor instead.
 func (*ImagePlatforms) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{37}
+	return file_objects_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ImagePlatforms) GetImage() string {
@@ -6356,7 +6449,7 @@ type HealthCheck struct {
 
 func (x *HealthCheck) Reset() {
 	*x = HealthCheck{}
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6368,7 +6461,7 @@ func (x *HealthCheck) String() string {
 func (*HealthCheck) ProtoMessage() {}
 
 func (x *HealthCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6381,7 +6474,7 @@ func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
 func (*HealthCheck) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{38}
+	return file_objects_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *HealthCheck) GetTest() []string {
@@ -6471,7 +6564,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6483,7 +6576,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6496,7 +6589,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{39}
+	return file_objects_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Mount) GetType() MountType {
@@ -6652,7 +6745,7 @@ type Container struct {
 
 func (x *Container) Reset() {
 	*x = Container{}
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6664,7 +6757,7 @@ func (x *Container) String() string {
 func (*Container) ProtoMessage() {}
 
 func (x *Container) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6677,7 +6770,7 @@ func (x *Container) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Container.ProtoReflect.Descriptor instead.
 func (*Container) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{40}
+	return file_objects_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Container) GetConfinement() Confinement {
@@ -6840,7 +6933,7 @@ type Ulimit struct {
 
 func (x *Ulimit) Reset() {
 	*x = Ulimit{}
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6852,7 +6945,7 @@ func (x *Ulimit) String() string {
 func (*Ulimit) ProtoMessage() {}
 
 func (x *Ulimit) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6865,7 +6958,7 @@ func (x *Ulimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ulimit.ProtoReflect.Descriptor instead.
 func (*Ulimit) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{41}
+	return file_objects_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Ulimit) GetName() string {
@@ -6899,7 +6992,7 @@ type HostEntry struct {
 
 func (x *HostEntry) Reset() {
 	*x = HostEntry{}
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6911,7 +7004,7 @@ func (x *HostEntry) String() string {
 func (*HostEntry) ProtoMessage() {}
 
 func (x *HostEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6924,7 +7017,7 @@ func (x *HostEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostEntry.ProtoReflect.Descriptor instead.
 func (*HostEntry) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{42}
+	return file_objects_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *HostEntry) GetName() string {
@@ -6954,7 +7047,7 @@ type TaskNetwork struct {
 
 func (x *TaskNetwork) Reset() {
 	*x = TaskNetwork{}
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6966,7 +7059,7 @@ func (x *TaskNetwork) String() string {
 func (*TaskNetwork) ProtoMessage() {}
 
 func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6979,7 +7072,7 @@ func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNetwork.ProtoReflect.Descriptor instead.
 func (*TaskNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{43}
+	return file_objects_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TaskNetwork) GetMode() NetworkMode {
@@ -7008,7 +7101,7 @@ type NetworkAttachment struct {
 
 func (x *NetworkAttachment) Reset() {
 	*x = NetworkAttachment{}
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7020,7 +7113,7 @@ func (x *NetworkAttachment) String() string {
 func (*NetworkAttachment) ProtoMessage() {}
 
 func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7033,7 +7126,7 @@ func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkAttachment.ProtoReflect.Descriptor instead.
 func (*NetworkAttachment) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{44}
+	return file_objects_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *NetworkAttachment) GetNetworkId() string {
@@ -7081,7 +7174,7 @@ type PortConfig struct {
 
 func (x *PortConfig) Reset() {
 	*x = PortConfig{}
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7093,7 +7186,7 @@ func (x *PortConfig) String() string {
 func (*PortConfig) ProtoMessage() {}
 
 func (x *PortConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7106,7 +7199,7 @@ func (x *PortConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortConfig.ProtoReflect.Descriptor instead.
 func (*PortConfig) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{45}
+	return file_objects_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *PortConfig) GetProtocol() Protocol {
@@ -7183,7 +7276,7 @@ type UpdatePolicy struct {
 
 func (x *UpdatePolicy) Reset() {
 	*x = UpdatePolicy{}
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7195,7 +7288,7 @@ func (x *UpdatePolicy) String() string {
 func (*UpdatePolicy) ProtoMessage() {}
 
 func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7208,7 +7301,7 @@ func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePolicy.ProtoReflect.Descriptor instead.
 func (*UpdatePolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{46}
+	return file_objects_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *UpdatePolicy) GetParallelism() uint32 {
@@ -7296,7 +7389,7 @@ type ServiceSpec struct {
 
 func (x *ServiceSpec) Reset() {
 	*x = ServiceSpec{}
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7308,7 +7401,7 @@ func (x *ServiceSpec) String() string {
 func (*ServiceSpec) ProtoMessage() {}
 
 func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7321,7 +7414,7 @@ func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceSpec.ProtoReflect.Descriptor instead.
 func (*ServiceSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{47}
+	return file_objects_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ServiceSpec) GetName() string {
@@ -7454,7 +7547,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7466,7 +7559,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7479,7 +7572,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{48}
+	return file_objects_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Run) GetStopped() bool {
@@ -7525,7 +7618,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7537,7 +7630,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7550,7 +7643,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{49}
+	return file_objects_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Placement) GetSpreads() []string {
@@ -7675,7 +7768,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7687,7 +7780,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7700,7 +7793,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{50}
+	return file_objects_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Service) GetId() string {
@@ -7903,7 +7996,7 @@ type DeployMark struct {
 
 func (x *DeployMark) Reset() {
 	*x = DeployMark{}
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7915,7 +8008,7 @@ func (x *DeployMark) String() string {
 func (*DeployMark) ProtoMessage() {}
 
 func (x *DeployMark) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7928,7 +8021,7 @@ func (x *DeployMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeployMark.ProtoReflect.Descriptor instead.
 func (*DeployMark) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{51}
+	return file_objects_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DeployMark) GetId() string {
@@ -7969,7 +8062,7 @@ type VirtualIP struct {
 
 func (x *VirtualIP) Reset() {
 	*x = VirtualIP{}
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7981,7 +8074,7 @@ func (x *VirtualIP) String() string {
 func (*VirtualIP) ProtoMessage() {}
 
 func (x *VirtualIP) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7994,7 +8087,7 @@ func (x *VirtualIP) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualIP.ProtoReflect.Descriptor instead.
 func (*VirtualIP) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{52}
+	return file_objects_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *VirtualIP) GetNetworkId() string {
@@ -8049,7 +8142,7 @@ type UpdateStatus struct {
 
 func (x *UpdateStatus) Reset() {
 	*x = UpdateStatus{}
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8061,7 +8154,7 @@ func (x *UpdateStatus) String() string {
 func (*UpdateStatus) ProtoMessage() {}
 
 func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8074,7 +8167,7 @@ func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStatus.ProtoReflect.Descriptor instead.
 func (*UpdateStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{53}
+	return file_objects_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *UpdateStatus) GetState() UpdateState {
@@ -8164,7 +8257,7 @@ type Retries struct {
 
 func (x *Retries) Reset() {
 	*x = Retries{}
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8176,7 +8269,7 @@ func (x *Retries) String() string {
 func (*Retries) ProtoMessage() {}
 
 func (x *Retries) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8189,7 +8282,7 @@ func (x *Retries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retries.ProtoReflect.Descriptor instead.
 func (*Retries) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{54}
+	return file_objects_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Retries) GetOldVersions() []string {
@@ -8227,7 +8320,7 @@ type RollbackPin struct {
 
 func (x *RollbackPin) Reset() {
 	*x = RollbackPin{}
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8239,7 +8332,7 @@ func (x *RollbackPin) String() string {
 func (*RollbackPin) ProtoMessage() {}
 
 func (x *RollbackPin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8252,7 +8345,7 @@ func (x *RollbackPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackPin.ProtoReflect.Descriptor instead.
 func (*RollbackPin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{55}
+	return file_objects_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RollbackPin) GetSecretId() string {
@@ -8290,7 +8383,7 @@ type PreviousSpec struct {
 
 func (x *PreviousSpec) Reset() {
 	*x = PreviousSpec{}
-	mi := &file_objects_proto_msgTypes[56]
+	mi := &file_objects_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8302,7 +8395,7 @@ func (x *PreviousSpec) String() string {
 func (*PreviousSpec) ProtoMessage() {}
 
 func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[56]
+	mi := &file_objects_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8315,7 +8408,7 @@ func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousSpec.ProtoReflect.Descriptor instead.
 func (*PreviousSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{56}
+	return file_objects_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *PreviousSpec) GetSpec() *ServiceSpec {
@@ -8397,7 +8490,7 @@ type TaskStatus struct {
 
 func (x *TaskStatus) Reset() {
 	*x = TaskStatus{}
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8409,7 +8502,7 @@ func (x *TaskStatus) String() string {
 func (*TaskStatus) ProtoMessage() {}
 
 func (x *TaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8422,7 +8515,7 @@ func (x *TaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskStatus.ProtoReflect.Descriptor instead.
 func (*TaskStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{57}
+	return file_objects_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *TaskStatus) GetState() TaskState {
@@ -8570,7 +8663,7 @@ type TaskIPv6 struct {
 
 func (x *TaskIPv6) Reset() {
 	*x = TaskIPv6{}
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8582,7 +8675,7 @@ func (x *TaskIPv6) String() string {
 func (*TaskIPv6) ProtoMessage() {}
 
 func (x *TaskIPv6) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8595,7 +8688,7 @@ func (x *TaskIPv6) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskIPv6.ProtoReflect.Descriptor instead.
 func (*TaskIPv6) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{58}
+	return file_objects_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *TaskIPv6) GetSilent() []*HostPort {
@@ -8690,7 +8783,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8702,7 +8795,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8715,7 +8808,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{59}
+	return file_objects_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Task) GetId() string {
@@ -8951,7 +9044,7 @@ type NextImage struct {
 
 func (x *NextImage) Reset() {
 	*x = NextImage{}
-	mi := &file_objects_proto_msgTypes[60]
+	mi := &file_objects_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8963,7 +9056,7 @@ func (x *NextImage) String() string {
 func (*NextImage) ProtoMessage() {}
 
 func (x *NextImage) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[60]
+	mi := &file_objects_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8976,7 +9069,7 @@ func (x *NextImage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NextImage.ProtoReflect.Descriptor instead.
 func (*NextImage) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{60}
+	return file_objects_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *NextImage) GetImage() string {
@@ -9020,7 +9113,7 @@ type PullResult struct {
 
 func (x *PullResult) Reset() {
 	*x = PullResult{}
-	mi := &file_objects_proto_msgTypes[61]
+	mi := &file_objects_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9032,7 +9125,7 @@ func (x *PullResult) String() string {
 func (*PullResult) ProtoMessage() {}
 
 func (x *PullResult) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[61]
+	mi := &file_objects_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9045,7 +9138,7 @@ func (x *PullResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResult.ProtoReflect.Descriptor instead.
 func (*PullResult) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{61}
+	return file_objects_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *PullResult) GetUpdateIndex() uint64 {
@@ -9075,7 +9168,7 @@ type TaskNode struct {
 
 func (x *TaskNode) Reset() {
 	*x = TaskNode{}
-	mi := &file_objects_proto_msgTypes[62]
+	mi := &file_objects_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9087,7 +9180,7 @@ func (x *TaskNode) String() string {
 func (*TaskNode) ProtoMessage() {}
 
 func (x *TaskNode) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[62]
+	mi := &file_objects_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9100,7 +9193,7 @@ func (x *TaskNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNode.ProtoReflect.Descriptor instead.
 func (*TaskNode) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{62}
+	return file_objects_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *TaskNode) GetHostname() string {
@@ -9136,7 +9229,7 @@ type StateTime struct {
 
 func (x *StateTime) Reset() {
 	*x = StateTime{}
-	mi := &file_objects_proto_msgTypes[63]
+	mi := &file_objects_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9148,7 +9241,7 @@ func (x *StateTime) String() string {
 func (*StateTime) ProtoMessage() {}
 
 func (x *StateTime) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[63]
+	mi := &file_objects_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9161,7 +9254,7 @@ func (x *StateTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTime.ProtoReflect.Descriptor instead.
 func (*StateTime) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{63}
+	return file_objects_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *StateTime) GetState() TaskState {
@@ -9230,7 +9323,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_objects_proto_msgTypes[64]
+	mi := &file_objects_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9242,7 +9335,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[64]
+	mi := &file_objects_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9255,7 +9348,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{64}
+	return file_objects_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Secret) GetId() string {
@@ -9384,7 +9477,7 @@ type SecretRecipe struct {
 
 func (x *SecretRecipe) Reset() {
 	*x = SecretRecipe{}
-	mi := &file_objects_proto_msgTypes[65]
+	mi := &file_objects_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9396,7 +9489,7 @@ func (x *SecretRecipe) String() string {
 func (*SecretRecipe) ProtoMessage() {}
 
 func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[65]
+	mi := &file_objects_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9409,7 +9502,7 @@ func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretRecipe.ProtoReflect.Descriptor instead.
 func (*SecretRecipe) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{65}
+	return file_objects_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SecretRecipe) GetLength() uint32 {
@@ -9439,7 +9532,7 @@ type RegistryLogin struct {
 
 func (x *RegistryLogin) Reset() {
 	*x = RegistryLogin{}
-	mi := &file_objects_proto_msgTypes[66]
+	mi := &file_objects_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9451,7 +9544,7 @@ func (x *RegistryLogin) String() string {
 func (*RegistryLogin) ProtoMessage() {}
 
 func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[66]
+	mi := &file_objects_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9464,7 +9557,7 @@ func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
 func (*RegistryLogin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{66}
+	return file_objects_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RegistryLogin) GetRegistry() string {
@@ -9516,7 +9609,7 @@ type SecretVersion struct {
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[67]
+	mi := &file_objects_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9528,7 +9621,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[67]
+	mi := &file_objects_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9541,7 +9634,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{67}
+	return file_objects_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -9673,7 +9766,7 @@ type Exposure struct {
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[68]
+	mi := &file_objects_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9685,7 +9778,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[68]
+	mi := &file_objects_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9698,7 +9791,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{68}
+	return file_objects_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Exposure) GetId() string {
@@ -9822,7 +9915,7 @@ type Fingerprint struct {
 
 func (x *Fingerprint) Reset() {
 	*x = Fingerprint{}
-	mi := &file_objects_proto_msgTypes[69]
+	mi := &file_objects_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9834,7 +9927,7 @@ func (x *Fingerprint) String() string {
 func (*Fingerprint) ProtoMessage() {}
 
 func (x *Fingerprint) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[69]
+	mi := &file_objects_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9847,7 +9940,7 @@ func (x *Fingerprint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fingerprint.ProtoReflect.Descriptor instead.
 func (*Fingerprint) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{69}
+	return file_objects_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Fingerprint) GetSealed() []byte {
@@ -9894,7 +9987,7 @@ type Theft struct {
 
 func (x *Theft) Reset() {
 	*x = Theft{}
-	mi := &file_objects_proto_msgTypes[70]
+	mi := &file_objects_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9906,7 +9999,7 @@ func (x *Theft) String() string {
 func (*Theft) ProtoMessage() {}
 
 func (x *Theft) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[70]
+	mi := &file_objects_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9919,7 +10012,7 @@ func (x *Theft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Theft.ProtoReflect.Descriptor instead.
 func (*Theft) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{70}
+	return file_objects_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Theft) GetHostname() string {
@@ -9966,7 +10059,7 @@ type HostTheft struct {
 
 func (x *HostTheft) Reset() {
 	*x = HostTheft{}
-	mi := &file_objects_proto_msgTypes[71]
+	mi := &file_objects_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9978,7 +10071,7 @@ func (x *HostTheft) String() string {
 func (*HostTheft) ProtoMessage() {}
 
 func (x *HostTheft) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[71]
+	mi := &file_objects_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9991,7 +10084,7 @@ func (x *HostTheft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostTheft.ProtoReflect.Descriptor instead.
 func (*HostTheft) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{71}
+	return file_objects_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *HostTheft) GetRootCert() []byte {
@@ -10038,7 +10131,7 @@ type LostVolume struct {
 
 func (x *LostVolume) Reset() {
 	*x = LostVolume{}
-	mi := &file_objects_proto_msgTypes[72]
+	mi := &file_objects_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10050,7 +10143,7 @@ func (x *LostVolume) String() string {
 func (*LostVolume) ProtoMessage() {}
 
 func (x *LostVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[72]
+	mi := &file_objects_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10063,7 +10156,7 @@ func (x *LostVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostVolume.ProtoReflect.Descriptor instead.
 func (*LostVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{72}
+	return file_objects_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *LostVolume) GetSlot() uint64 {
@@ -10141,7 +10234,7 @@ type ClaimedVolume struct {
 
 func (x *ClaimedVolume) Reset() {
 	*x = ClaimedVolume{}
-	mi := &file_objects_proto_msgTypes[73]
+	mi := &file_objects_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10153,7 +10246,7 @@ func (x *ClaimedVolume) String() string {
 func (*ClaimedVolume) ProtoMessage() {}
 
 func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[73]
+	mi := &file_objects_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10166,7 +10259,7 @@ func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimedVolume.ProtoReflect.Descriptor instead.
 func (*ClaimedVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{73}
+	return file_objects_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ClaimedVolume) GetName() string {
@@ -10248,7 +10341,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[74]
+	mi := &file_objects_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10260,7 +10353,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[74]
+	mi := &file_objects_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10273,7 +10366,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{74}
+	return file_objects_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Volume) GetId() string {
@@ -10438,7 +10531,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[75]
+	mi := &file_objects_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10450,7 +10543,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[75]
+	mi := &file_objects_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10463,7 +10556,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{75}
+	return file_objects_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -10882,7 +10975,7 @@ const file_objects_proto_rawDesc = "" +
 	"\rleaving_chain\x18\t \x03(\fR\fleavingChain\x12\x1f\n" +
 	"\vovertime_ns\x18\n" +
 	" \x01(\x03R\n" +
-	"overtimeNs\"\x88\t\n" +
+	"overtimeNs\"\xb1\t\n" +
 	"\x0fNodeDescription\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
 	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +
@@ -10908,13 +11001,20 @@ const file_objects_proto_rawDesc = "" +
 	"\avolumes\x18\x1e \x03(\v2\x18.warden.v1.ClaimedVolumeR\avolumes\x12&\n" +
 	"\x0eengine_volumes\x18\xf0\x01 \x03(\tR\rengineVolumes\x12&\n" +
 	"\x0ekernel_version\x18\x8c\x01 \x01(\tR\rkernelVersion\x12N\n" +
-	"\x13dropped_protections\x18\xfa\x01 \x03(\v2\x1c.warden.v1.DroppedProtectionR\x12droppedProtections\x1a?\n" +
+	"\x13dropped_protections\x18\xfa\x01 \x03(\v2\x1c.warden.v1.DroppedProtectionR\x12droppedProtections\x12'\n" +
+	"\x04seal\x18\x84\x02 \x01(\v2\x12.warden.v1.KeySealR\x04seal\x1a?\n" +
 	"\x11EngineLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aC\n" +
 	"\x15GenericResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"?\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xab\x01\n" +
+	"\aKeySeal\x12\x16\n" +
+	"\x06sealed\x18\x01 \x01(\bR\x06sealed\x12\"\n" +
+	"\rkey_was_clear\x18\x02 \x01(\bR\vkeyWasClear\x12$\n" +
+	"\x0eclear_zone_key\x18\x03 \x01(\tR\fclearZoneKey\x12$\n" +
+	"\x0eclear_key_file\x18\x04 \x01(\tR\fclearKeyFile\x12\x18\n" +
+	"\afailure\x18\x05 \x01(\tR\afailure\"?\n" +
 	"\x11DroppedProtection\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"u\n" +
@@ -11835,7 +11935,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 26)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 93)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -11874,302 +11974,304 @@ var file_objects_proto_goTypes = []any{
 	(*OldRoot)(nil),           // 34: warden.v1.OldRoot
 	(*RootRotation)(nil),      // 35: warden.v1.RootRotation
 	(*NodeDescription)(nil),   // 36: warden.v1.NodeDescription
-	(*DroppedProtection)(nil), // 37: warden.v1.DroppedProtection
-	(*ShortDisk)(nil),         // 38: warden.v1.ShortDisk
-	(*NetworkReport)(nil),     // 39: warden.v1.NetworkReport
-	(*HostFamilies)(nil),      // 40: warden.v1.HostFamilies
-	(*NetworkFinding)(nil),    // 41: warden.v1.NetworkFinding
-	(*WithheldPort)(nil),      // 42: warden.v1.WithheldPort
-	(*TunnelKey)(nil),         // 43: warden.v1.TunnelKey
-	(*NodeNetwork)(nil),       // 44: warden.v1.NodeNetwork
-	(*Ability)(nil),           // 45: warden.v1.Ability
-	(*Node)(nil),              // 46: warden.v1.Node
-	(*IssuedCertificate)(nil), // 47: warden.v1.IssuedCertificate
-	(*Tombstone)(nil),         // 48: warden.v1.Tombstone
-	(*ManagerKeys)(nil),       // 49: warden.v1.ManagerKeys
-	(*Zone)(nil),              // 50: warden.v1.Zone
-	(*ZoneGuard)(nil),         // 51: warden.v1.ZoneGuard
-	(*CharterItem)(nil),       // 52: warden.v1.CharterItem
-	(*GuardReport)(nil),       // 53: warden.v1.GuardReport
-	(*TaskPolicy)(nil),        // 54: warden.v1.TaskPolicy
-	(*HostPort)(nil),          // 55: warden.v1.HostPort
-	(*Network)(nil),           // 56: warden.v1.Network
-	(*AddressBlock)(nil),      // 57: warden.v1.AddressBlock
-	(*Token)(nil),             // 58: warden.v1.Token
-	(*SecretReference)(nil),   // 59: warden.v1.SecretReference
-	(*Resources)(nil),         // 60: warden.v1.Resources
-	(*TaskSpec)(nil),          // 61: warden.v1.TaskSpec
-	(*LogLimits)(nil),         // 62: warden.v1.LogLimits
-	(*ImagePlatforms)(nil),    // 63: warden.v1.ImagePlatforms
-	(*HealthCheck)(nil),       // 64: warden.v1.HealthCheck
-	(*Mount)(nil),             // 65: warden.v1.Mount
-	(*Container)(nil),         // 66: warden.v1.Container
-	(*Ulimit)(nil),            // 67: warden.v1.Ulimit
-	(*HostEntry)(nil),         // 68: warden.v1.HostEntry
-	(*TaskNetwork)(nil),       // 69: warden.v1.TaskNetwork
-	(*NetworkAttachment)(nil), // 70: warden.v1.NetworkAttachment
-	(*PortConfig)(nil),        // 71: warden.v1.PortConfig
-	(*UpdatePolicy)(nil),      // 72: warden.v1.UpdatePolicy
-	(*ServiceSpec)(nil),       // 73: warden.v1.ServiceSpec
-	(*Run)(nil),               // 74: warden.v1.Run
-	(*Placement)(nil),         // 75: warden.v1.Placement
-	(*Service)(nil),           // 76: warden.v1.Service
-	(*DeployMark)(nil),        // 77: warden.v1.DeployMark
-	(*VirtualIP)(nil),         // 78: warden.v1.VirtualIP
-	(*UpdateStatus)(nil),      // 79: warden.v1.UpdateStatus
-	(*Retries)(nil),           // 80: warden.v1.Retries
-	(*RollbackPin)(nil),       // 81: warden.v1.RollbackPin
-	(*PreviousSpec)(nil),      // 82: warden.v1.PreviousSpec
-	(*TaskStatus)(nil),        // 83: warden.v1.TaskStatus
-	(*TaskIPv6)(nil),          // 84: warden.v1.TaskIPv6
-	(*Task)(nil),              // 85: warden.v1.Task
-	(*NextImage)(nil),         // 86: warden.v1.NextImage
-	(*PullResult)(nil),        // 87: warden.v1.PullResult
-	(*TaskNode)(nil),          // 88: warden.v1.TaskNode
-	(*StateTime)(nil),         // 89: warden.v1.StateTime
-	(*Secret)(nil),            // 90: warden.v1.Secret
-	(*SecretRecipe)(nil),      // 91: warden.v1.SecretRecipe
-	(*RegistryLogin)(nil),     // 92: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 93: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 94: warden.v1.Exposure
-	(*Fingerprint)(nil),       // 95: warden.v1.Fingerprint
-	(*Theft)(nil),             // 96: warden.v1.Theft
-	(*HostTheft)(nil),         // 97: warden.v1.HostTheft
-	(*LostVolume)(nil),        // 98: warden.v1.LostVolume
-	(*ClaimedVolume)(nil),     // 99: warden.v1.ClaimedVolume
-	(*Volume)(nil),            // 100: warden.v1.Volume
-	(*Object)(nil),            // 101: warden.v1.Object
-	nil,                       // 102: warden.v1.Cluster.DefaultQuotasEntry
-	nil,                       // 103: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 104: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 105: warden.v1.Node.LabelsEntry
-	nil,                       // 106: warden.v1.Zone.QuotasEntry
-	nil,                       // 107: warden.v1.Network.LabelsEntry
-	nil,                       // 108: warden.v1.Network.OptionsEntry
-	nil,                       // 109: warden.v1.Resources.GenericEntry
-	nil,                       // 110: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 111: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 112: warden.v1.Mount.LabelsEntry
-	nil,                       // 113: warden.v1.Mount.DriverOptionsEntry
-	nil,                       // 114: warden.v1.Container.SysctlsEntry
-	nil,                       // 115: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 116: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 117: warden.v1.Secret.LabelsEntry
-	nil,                       // 118: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 119: warden.v1.BackupRecipient
-	(*OIDCIssuer)(nil),        // 120: warden.v1.OIDCIssuer
-	(*SpentIDToken)(nil),      // 121: warden.v1.SpentIDToken
-	(*Restore)(nil),           // 122: warden.v1.Restore
-	(*WorkloadCA)(nil),        // 123: warden.v1.WorkloadCA
-	(*CompanyCA)(nil),         // 124: warden.v1.CompanyCA
-	(*OIDCLogin)(nil),         // 125: warden.v1.OIDCLogin
-	(*LogTrouble)(nil),        // 126: warden.v1.LogTrouble
-	(*Owned)(nil),             // 127: warden.v1.Owned
-	(*ProtectedService)(nil),  // 128: warden.v1.ProtectedService
-	(OnChange)(0),             // 129: warden.v1.OnChange
-	(*LogForward)(nil),        // 130: warden.v1.LogForward
-	(*TaskIdentity)(nil),      // 131: warden.v1.TaskIdentity
-	(*Making)(nil),            // 132: warden.v1.Making
-	(*Schedule)(nil),          // 133: warden.v1.Schedule
-	(*QuotaPeak)(nil),         // 134: warden.v1.QuotaPeak
-	(*Rounds)(nil),            // 135: warden.v1.Rounds
-	(*ServiceCounts)(nil),     // 136: warden.v1.ServiceCounts
-	(*Reloading)(nil),         // 137: warden.v1.Reloading
-	(*IdentityStart)(nil),     // 138: warden.v1.IdentityStart
-	(*VolumeHold)(nil),        // 139: warden.v1.VolumeHold
-	(*VolumeSlot)(nil),        // 140: warden.v1.VolumeSlot
-	(*VolumeStop)(nil),        // 141: warden.v1.VolumeStop
+	(*KeySeal)(nil),           // 37: warden.v1.KeySeal
+	(*DroppedProtection)(nil), // 38: warden.v1.DroppedProtection
+	(*ShortDisk)(nil),         // 39: warden.v1.ShortDisk
+	(*NetworkReport)(nil),     // 40: warden.v1.NetworkReport
+	(*HostFamilies)(nil),      // 41: warden.v1.HostFamilies
+	(*NetworkFinding)(nil),    // 42: warden.v1.NetworkFinding
+	(*WithheldPort)(nil),      // 43: warden.v1.WithheldPort
+	(*TunnelKey)(nil),         // 44: warden.v1.TunnelKey
+	(*NodeNetwork)(nil),       // 45: warden.v1.NodeNetwork
+	(*Ability)(nil),           // 46: warden.v1.Ability
+	(*Node)(nil),              // 47: warden.v1.Node
+	(*IssuedCertificate)(nil), // 48: warden.v1.IssuedCertificate
+	(*Tombstone)(nil),         // 49: warden.v1.Tombstone
+	(*ManagerKeys)(nil),       // 50: warden.v1.ManagerKeys
+	(*Zone)(nil),              // 51: warden.v1.Zone
+	(*ZoneGuard)(nil),         // 52: warden.v1.ZoneGuard
+	(*CharterItem)(nil),       // 53: warden.v1.CharterItem
+	(*GuardReport)(nil),       // 54: warden.v1.GuardReport
+	(*TaskPolicy)(nil),        // 55: warden.v1.TaskPolicy
+	(*HostPort)(nil),          // 56: warden.v1.HostPort
+	(*Network)(nil),           // 57: warden.v1.Network
+	(*AddressBlock)(nil),      // 58: warden.v1.AddressBlock
+	(*Token)(nil),             // 59: warden.v1.Token
+	(*SecretReference)(nil),   // 60: warden.v1.SecretReference
+	(*Resources)(nil),         // 61: warden.v1.Resources
+	(*TaskSpec)(nil),          // 62: warden.v1.TaskSpec
+	(*LogLimits)(nil),         // 63: warden.v1.LogLimits
+	(*ImagePlatforms)(nil),    // 64: warden.v1.ImagePlatforms
+	(*HealthCheck)(nil),       // 65: warden.v1.HealthCheck
+	(*Mount)(nil),             // 66: warden.v1.Mount
+	(*Container)(nil),         // 67: warden.v1.Container
+	(*Ulimit)(nil),            // 68: warden.v1.Ulimit
+	(*HostEntry)(nil),         // 69: warden.v1.HostEntry
+	(*TaskNetwork)(nil),       // 70: warden.v1.TaskNetwork
+	(*NetworkAttachment)(nil), // 71: warden.v1.NetworkAttachment
+	(*PortConfig)(nil),        // 72: warden.v1.PortConfig
+	(*UpdatePolicy)(nil),      // 73: warden.v1.UpdatePolicy
+	(*ServiceSpec)(nil),       // 74: warden.v1.ServiceSpec
+	(*Run)(nil),               // 75: warden.v1.Run
+	(*Placement)(nil),         // 76: warden.v1.Placement
+	(*Service)(nil),           // 77: warden.v1.Service
+	(*DeployMark)(nil),        // 78: warden.v1.DeployMark
+	(*VirtualIP)(nil),         // 79: warden.v1.VirtualIP
+	(*UpdateStatus)(nil),      // 80: warden.v1.UpdateStatus
+	(*Retries)(nil),           // 81: warden.v1.Retries
+	(*RollbackPin)(nil),       // 82: warden.v1.RollbackPin
+	(*PreviousSpec)(nil),      // 83: warden.v1.PreviousSpec
+	(*TaskStatus)(nil),        // 84: warden.v1.TaskStatus
+	(*TaskIPv6)(nil),          // 85: warden.v1.TaskIPv6
+	(*Task)(nil),              // 86: warden.v1.Task
+	(*NextImage)(nil),         // 87: warden.v1.NextImage
+	(*PullResult)(nil),        // 88: warden.v1.PullResult
+	(*TaskNode)(nil),          // 89: warden.v1.TaskNode
+	(*StateTime)(nil),         // 90: warden.v1.StateTime
+	(*Secret)(nil),            // 91: warden.v1.Secret
+	(*SecretRecipe)(nil),      // 92: warden.v1.SecretRecipe
+	(*RegistryLogin)(nil),     // 93: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 94: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 95: warden.v1.Exposure
+	(*Fingerprint)(nil),       // 96: warden.v1.Fingerprint
+	(*Theft)(nil),             // 97: warden.v1.Theft
+	(*HostTheft)(nil),         // 98: warden.v1.HostTheft
+	(*LostVolume)(nil),        // 99: warden.v1.LostVolume
+	(*ClaimedVolume)(nil),     // 100: warden.v1.ClaimedVolume
+	(*Volume)(nil),            // 101: warden.v1.Volume
+	(*Object)(nil),            // 102: warden.v1.Object
+	nil,                       // 103: warden.v1.Cluster.DefaultQuotasEntry
+	nil,                       // 104: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 105: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 106: warden.v1.Node.LabelsEntry
+	nil,                       // 107: warden.v1.Zone.QuotasEntry
+	nil,                       // 108: warden.v1.Network.LabelsEntry
+	nil,                       // 109: warden.v1.Network.OptionsEntry
+	nil,                       // 110: warden.v1.Resources.GenericEntry
+	nil,                       // 111: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 112: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 113: warden.v1.Mount.LabelsEntry
+	nil,                       // 114: warden.v1.Mount.DriverOptionsEntry
+	nil,                       // 115: warden.v1.Container.SysctlsEntry
+	nil,                       // 116: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 117: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 118: warden.v1.Secret.LabelsEntry
+	nil,                       // 119: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 120: warden.v1.BackupRecipient
+	(*OIDCIssuer)(nil),        // 121: warden.v1.OIDCIssuer
+	(*SpentIDToken)(nil),      // 122: warden.v1.SpentIDToken
+	(*Restore)(nil),           // 123: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 124: warden.v1.WorkloadCA
+	(*CompanyCA)(nil),         // 125: warden.v1.CompanyCA
+	(*OIDCLogin)(nil),         // 126: warden.v1.OIDCLogin
+	(*LogTrouble)(nil),        // 127: warden.v1.LogTrouble
+	(*Owned)(nil),             // 128: warden.v1.Owned
+	(*ProtectedService)(nil),  // 129: warden.v1.ProtectedService
+	(OnChange)(0),             // 130: warden.v1.OnChange
+	(*LogForward)(nil),        // 131: warden.v1.LogForward
+	(*TaskIdentity)(nil),      // 132: warden.v1.TaskIdentity
+	(*Making)(nil),            // 133: warden.v1.Making
+	(*Schedule)(nil),          // 134: warden.v1.Schedule
+	(*QuotaPeak)(nil),         // 135: warden.v1.QuotaPeak
+	(*Rounds)(nil),            // 136: warden.v1.Rounds
+	(*ServiceCounts)(nil),     // 137: warden.v1.ServiceCounts
+	(*Reloading)(nil),         // 138: warden.v1.Reloading
+	(*IdentityStart)(nil),     // 139: warden.v1.IdentityStart
+	(*VolumeHold)(nil),        // 140: warden.v1.VolumeHold
+	(*VolumeSlot)(nil),        // 141: warden.v1.VolumeSlot
+	(*VolumeStop)(nil),        // 142: warden.v1.VolumeStop
 }
 var file_objects_proto_depIdxs = []int32{
 	26,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
 	28,  // 1: warden.v1.Cluster.unlock_shares:type_name -> warden.v1.KeyShares
 	19,  // 2: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	47,  // 3: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
+	48,  // 3: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
 	3,   // 4: warden.v1.Cluster.root_place:type_name -> warden.v1.RootPlace
 	34,  // 5: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
 	35,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
 	33,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
 	29,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	119, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	120, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
-	121, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	122, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	123, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
-	124, // 14: warden.v1.Cluster.company_ca:type_name -> warden.v1.CompanyCA
-	102, // 15: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
-	49,  // 16: warden.v1.Cluster.past_keys:type_name -> warden.v1.ManagerKeys
+	120, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	121, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
+	122, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	123, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	124, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	125, // 14: warden.v1.Cluster.company_ca:type_name -> warden.v1.CompanyCA
+	103, // 15: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
+	50,  // 16: warden.v1.Cluster.past_keys:type_name -> warden.v1.ManagerKeys
 	26,  // 17: warden.v1.Operator.meta:type_name -> warden.v1.Meta
 	31,  // 18: warden.v1.Operator.grants:type_name -> warden.v1.Grant
 	32,  // 19: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
-	121, // 20: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	125, // 21: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
+	122, // 20: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	126, // 21: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
 	4,   // 22: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	103, // 23: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	45,  // 24: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	39,  // 25: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	104, // 26: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	53,  // 27: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
-	38,  // 28: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
-	126, // 29: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
-	99,  // 30: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
-	37,  // 31: warden.v1.NodeDescription.dropped_protections:type_name -> warden.v1.DroppedProtection
-	43,  // 32: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	42,  // 33: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
-	41,  // 34: warden.v1.NetworkReport.findings:type_name -> warden.v1.NetworkFinding
-	40,  // 35: warden.v1.NetworkReport.families:type_name -> warden.v1.HostFamilies
-	5,   // 36: warden.v1.HostFamilies.obstacle:type_name -> warden.v1.IPv6Obstacle
-	55,  // 37: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
-	6,   // 38: warden.v1.WithheldPort.holder:type_name -> warden.v1.PortHolder
-	43,  // 39: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	26,  // 40: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,   // 41: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,   // 42: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,   // 43: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	105, // 44: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	36,  // 45: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,   // 46: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	44,  // 47: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	47,  // 48: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	7,   // 49: warden.v1.Node.strays:type_name -> warden.v1.Strays
-	26,  // 50: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 51: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	47,  // 52: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	97,  // 53: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
-	49,  // 54: warden.v1.Tombstone.manager_keys:type_name -> warden.v1.ManagerKeys
-	7,   // 55: warden.v1.Tombstone.strays:type_name -> warden.v1.Strays
-	26,  // 56: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	55,  // 57: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	54,  // 58: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	51,  // 59: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
-	106, // 60: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
-	127, // 61: warden.v1.Zone.owned:type_name -> warden.v1.Owned
-	26,  // 62: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
-	11,  // 63: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	128, // 64: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
-	8,   // 65: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	26,  // 66: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	107, // 67: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	108, // 68: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	26,  // 69: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	26,  // 70: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 71: warden.v1.Token.role:type_name -> warden.v1.Role
-	129, // 72: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	109, // 73: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	110, // 74: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	59,  // 75: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	60,  // 76: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	9,   // 77: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	69,  // 78: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	66,  // 79: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	59,  // 80: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	65,  // 81: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	64,  // 82: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	63,  // 83: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	62,  // 84: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	130, // 85: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
-	111, // 86: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	131, // 87: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	132, // 88: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
-	10,  // 89: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	112, // 90: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	113, // 91: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
-	11,  // 92: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	114, // 93: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	67,  // 94: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	68,  // 95: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	13,  // 96: warden.v1.Container.init:type_name -> warden.v1.Init
-	12,  // 97: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	14,  // 98: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	70,  // 99: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	8,   // 100: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	15,  // 101: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	17,  // 102: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	18,  // 103: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	115, // 104: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	61,  // 105: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	72,  // 106: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	71,  // 107: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	16,  // 108: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	72,  // 109: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	20,  // 110: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	75,  // 111: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	116, // 112: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	74,  // 113: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	133, // 114: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
-	19,  // 115: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	26,  // 116: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	73,  // 117: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	79,  // 118: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	82,  // 119: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	78,  // 120: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	71,  // 121: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	134, // 122: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
-	98,  // 123: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	135, // 124: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
-	136, // 125: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
-	81,  // 126: warden.v1.Service.rollback_pins:type_name -> warden.v1.RollbackPin
-	77,  // 127: warden.v1.Service.deploy:type_name -> warden.v1.DeployMark
-	21,  // 128: warden.v1.DeployMark.effect:type_name -> warden.v1.DeployEffect
-	22,  // 129: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	80,  // 130: warden.v1.UpdateStatus.retries:type_name -> warden.v1.Retries
-	73,  // 131: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	23,  // 132: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	24,  // 133: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	55,  // 134: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	55,  // 135: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	137, // 136: warden.v1.TaskStatus.reloading:type_name -> warden.v1.Reloading
-	87,  // 137: warden.v1.TaskStatus.pull:type_name -> warden.v1.PullResult
-	84,  // 138: warden.v1.TaskStatus.ipv6:type_name -> warden.v1.TaskIPv6
-	55,  // 139: warden.v1.TaskIPv6.silent:type_name -> warden.v1.HostPort
-	26,  // 140: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	23,  // 141: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	83,  // 142: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	61,  // 143: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	59,  // 144: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	89,  // 145: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	88,  // 146: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	138, // 147: warden.v1.Task.identity_start:type_name -> warden.v1.IdentityStart
-	86,  // 148: warden.v1.Task.next_image:type_name -> warden.v1.NextImage
-	59,  // 149: warden.v1.NextImage.login:type_name -> warden.v1.SecretReference
-	23,  // 150: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	26,  // 151: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	117, // 152: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	92,  // 153: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	91,  // 154: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	26,  // 155: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	47,  // 156: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
-	26,  // 157: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	96,  // 158: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
-	95,  // 159: warden.v1.Exposure.fingerprint:type_name -> warden.v1.Fingerprint
-	47,  // 160: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
-	25,  // 161: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	26,  // 162: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	118, // 163: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	139, // 164: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
-	140, // 165: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
-	141, // 166: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
-	27,  // 167: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	46,  // 168: warden.v1.Object.node:type_name -> warden.v1.Node
-	48,  // 169: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	50,  // 170: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	58,  // 171: warden.v1.Object.token:type_name -> warden.v1.Token
-	76,  // 172: warden.v1.Object.service:type_name -> warden.v1.Service
-	85,  // 173: warden.v1.Object.task:type_name -> warden.v1.Task
-	90,  // 174: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	93,  // 175: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	94,  // 176: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	56,  // 177: warden.v1.Object.network:type_name -> warden.v1.Network
-	57,  // 178: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	90,  // 179: warden.v1.Object.config:type_name -> warden.v1.Secret
-	93,  // 180: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	100, // 181: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	30,  // 182: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	52,  // 183: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	184, // [184:184] is the sub-list for method output_type
-	184, // [184:184] is the sub-list for method input_type
-	184, // [184:184] is the sub-list for extension type_name
-	184, // [184:184] is the sub-list for extension extendee
-	0,   // [0:184] is the sub-list for field type_name
+	104, // 23: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	46,  // 24: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	40,  // 25: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	105, // 26: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	54,  // 27: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
+	39,  // 28: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
+	127, // 29: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
+	100, // 30: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
+	38,  // 31: warden.v1.NodeDescription.dropped_protections:type_name -> warden.v1.DroppedProtection
+	37,  // 32: warden.v1.NodeDescription.seal:type_name -> warden.v1.KeySeal
+	44,  // 33: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	43,  // 34: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
+	42,  // 35: warden.v1.NetworkReport.findings:type_name -> warden.v1.NetworkFinding
+	41,  // 36: warden.v1.NetworkReport.families:type_name -> warden.v1.HostFamilies
+	5,   // 37: warden.v1.HostFamilies.obstacle:type_name -> warden.v1.IPv6Obstacle
+	56,  // 38: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
+	6,   // 39: warden.v1.WithheldPort.holder:type_name -> warden.v1.PortHolder
+	44,  // 40: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	26,  // 41: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 42: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 43: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 44: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	106, // 45: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	36,  // 46: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 47: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	45,  // 48: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	48,  // 49: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	7,   // 50: warden.v1.Node.strays:type_name -> warden.v1.Strays
+	26,  // 51: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 52: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	48,  // 53: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	98,  // 54: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
+	50,  // 55: warden.v1.Tombstone.manager_keys:type_name -> warden.v1.ManagerKeys
+	7,   // 56: warden.v1.Tombstone.strays:type_name -> warden.v1.Strays
+	26,  // 57: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	56,  // 58: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	55,  // 59: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	52,  // 60: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
+	107, // 61: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
+	128, // 62: warden.v1.Zone.owned:type_name -> warden.v1.Owned
+	26,  // 63: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
+	11,  // 64: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	129, // 65: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
+	8,   // 66: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	26,  // 67: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	108, // 68: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	109, // 69: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	26,  // 70: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	26,  // 71: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 72: warden.v1.Token.role:type_name -> warden.v1.Role
+	130, // 73: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	110, // 74: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	111, // 75: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	60,  // 76: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	61,  // 77: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	9,   // 78: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	70,  // 79: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	67,  // 80: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	60,  // 81: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	66,  // 82: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	65,  // 83: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	64,  // 84: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	63,  // 85: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	131, // 86: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
+	112, // 87: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	132, // 88: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	133, // 89: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
+	10,  // 90: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	113, // 91: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	114, // 92: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
+	11,  // 93: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	115, // 94: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	68,  // 95: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	69,  // 96: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	13,  // 97: warden.v1.Container.init:type_name -> warden.v1.Init
+	12,  // 98: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	14,  // 99: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	71,  // 100: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	8,   // 101: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	15,  // 102: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	17,  // 103: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	18,  // 104: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	116, // 105: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	62,  // 106: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	73,  // 107: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	72,  // 108: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	16,  // 109: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	73,  // 110: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	20,  // 111: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	76,  // 112: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	117, // 113: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	75,  // 114: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	134, // 115: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
+	19,  // 116: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	26,  // 117: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	74,  // 118: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	80,  // 119: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	83,  // 120: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	79,  // 121: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	72,  // 122: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	135, // 123: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
+	99,  // 124: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	136, // 125: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
+	137, // 126: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
+	82,  // 127: warden.v1.Service.rollback_pins:type_name -> warden.v1.RollbackPin
+	78,  // 128: warden.v1.Service.deploy:type_name -> warden.v1.DeployMark
+	21,  // 129: warden.v1.DeployMark.effect:type_name -> warden.v1.DeployEffect
+	22,  // 130: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	81,  // 131: warden.v1.UpdateStatus.retries:type_name -> warden.v1.Retries
+	74,  // 132: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	23,  // 133: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	24,  // 134: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	56,  // 135: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	56,  // 136: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	138, // 137: warden.v1.TaskStatus.reloading:type_name -> warden.v1.Reloading
+	88,  // 138: warden.v1.TaskStatus.pull:type_name -> warden.v1.PullResult
+	85,  // 139: warden.v1.TaskStatus.ipv6:type_name -> warden.v1.TaskIPv6
+	56,  // 140: warden.v1.TaskIPv6.silent:type_name -> warden.v1.HostPort
+	26,  // 141: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	23,  // 142: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	84,  // 143: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	62,  // 144: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	60,  // 145: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	90,  // 146: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	89,  // 147: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	139, // 148: warden.v1.Task.identity_start:type_name -> warden.v1.IdentityStart
+	87,  // 149: warden.v1.Task.next_image:type_name -> warden.v1.NextImage
+	60,  // 150: warden.v1.NextImage.login:type_name -> warden.v1.SecretReference
+	23,  // 151: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	26,  // 152: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	118, // 153: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	93,  // 154: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	92,  // 155: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	26,  // 156: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	48,  // 157: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
+	26,  // 158: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	97,  // 159: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
+	96,  // 160: warden.v1.Exposure.fingerprint:type_name -> warden.v1.Fingerprint
+	48,  // 161: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
+	25,  // 162: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	26,  // 163: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	119, // 164: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	140, // 165: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
+	141, // 166: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
+	142, // 167: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
+	27,  // 168: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	47,  // 169: warden.v1.Object.node:type_name -> warden.v1.Node
+	49,  // 170: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	51,  // 171: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	59,  // 172: warden.v1.Object.token:type_name -> warden.v1.Token
+	77,  // 173: warden.v1.Object.service:type_name -> warden.v1.Service
+	86,  // 174: warden.v1.Object.task:type_name -> warden.v1.Task
+	91,  // 175: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	94,  // 176: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	95,  // 177: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	57,  // 178: warden.v1.Object.network:type_name -> warden.v1.Network
+	58,  // 179: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	91,  // 180: warden.v1.Object.config:type_name -> warden.v1.Secret
+	94,  // 181: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	101, // 182: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	30,  // 183: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	53,  // 184: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	185, // [185:185] is the sub-list for method output_type
+	185, // [185:185] is the sub-list for method input_type
+	185, // [185:185] is the sub-list for extension type_name
+	185, // [185:185] is the sub-list for extension extendee
+	0,   // [0:185] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -12189,7 +12291,7 @@ func file_objects_proto_init() {
 	file_log_forward_proto_init()
 	file_zone_owned_proto_init()
 	file_volume_records_proto_init()
-	file_objects_proto_msgTypes[75].OneofWrappers = []any{
+	file_objects_proto_msgTypes[76].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -12214,7 +12316,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      26,
-			NumMessages:   93,
+			NumMessages:   94,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

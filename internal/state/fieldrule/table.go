@@ -570,6 +570,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Uninspected, Since: 13}
 	case "warden.v1.NodeDescription.dropped_protections":
 		return Rule{words: Private, Since: 14}
+	case "warden.v1.NodeDescription.seal":
+		return Rule{words: Private, Since: 15}
 	case "warden.v1.NetworkReport.withheld":
 		return Rule{Since: 13}
 	case "warden.v1.NetworkReport.findings":
