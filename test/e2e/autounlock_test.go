@@ -215,12 +215,35 @@ func TestAutoUnlockWithATPM(t *testing.T) {
 	path := unlocker.Script(t, `export WARDEN_TPM2_DEVICE=swtpm:path=$0.tpm
 for kind in -l -t; do tpm2_flushcontext -T $WARDEN_TPM2_DEVICE $kind; done
 exec '`+shipped+`' "$@"`)
-	tpm := exec.CommandContext(t.Context(), "swtpm", "socket", "--tpm2", "--tpmstate", "dir="+filepath.Dir(path), "--flags", "not-need-init,startup-clear",
-		"--server", "type=unixio,path="+path+".tpm", "--ctrl", "type=unixio,path="+path+".tpm.ctrl")
-	if err := tpm.Start(); err != nil {
-		t.Fatal(err)
+	powerOn := func() (cut func()) {
+		tpm := exec.Command("swtpm", "socket", "--tpm2", "--tpmstate", "dir="+filepath.Dir(path), "--flags", "not-need-init,startup-clear",
+			"--server", "type=unixio,path="+path+".tpm", "--ctrl", "type=unixio,path="+path+".tpm.ctrl")
+		if err := tpm.Start(); err != nil {
+			t.Fatal(err)
+		}
+		cut = func() {
+			_ = tpm.Process.Kill()
+			_ = tpm.Wait()
+		}
+		t.Cleanup(cut)
+		testcluster.Await(t, time.Minute, func() error { return exec.Command("tpm2_pcrread", "-T", "swtpm:path="+path+".tpm", "sha256:7").Run() })
+		return cut
 	}
-	t.Cleanup(func() { _ = tpm.Wait() })
+	withoutPCRs := func(action, input string) (output, said string) {
+		var stdout, stderr strings.Builder
+		cmd := exec.Command(path, action)
+		cmd.Env = append(os.Environ(), "WARDEN_TPM2_PCRS=")
+		cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), &stdout, &stderr
+		if err := cmd.Run(); err != nil {
+			fmt.Fprint(&stderr, err)
+		}
+		return stdout.String(), stderr.String()
+	}
+	cutPower := powerOn()
+	unbound, said := withoutPCRs("wrap", "a key")
+	if said != "" {
+		t.Fatalf("wrap without PCRs said %q, want nothing", said)
+	}
 	m := newSelfUnlocking(t, testcluster.New(t), "m1", path)
 	key := m.found()
 	m.shows("its unlock program warns: .*PCR") // No firmware has measured anything.
@@ -239,6 +262,19 @@ exec '`+shipped+`' "$@"`)
 	m.awaitBeyond(image, key)
 	m.restart()
 	m.shows("1 of 1 managers ready")
+
+	t.Log("A key without PCRs survives that change and two power cuts. The third cut locks the TPM.")
+	m.Stop()
+	for cuts := range 3 {
+		if got, said := withoutPCRs("unwrap", unbound); got != "a key" {
+			t.Fatalf("unwrap without PCRs after %d power cuts = %q, %q, want %q", cuts, got, said, "a key")
+		}
+		cutPower()
+		cutPower = powerOn()
+	}
+	if _, said := withoutPCRs("unwrap", unbound); !regexp.MustCompile(`(?s)Power cuts.*WARDEN_SEAL=tpm.*exit status 1`).MatchString(said) {
+		t.Errorf("unwrap in a lockout said %q, want a failure with the cause and the alternative", said)
+	}
 }
 
 func TestAutoUnlockWithAnHSM(t *testing.T) {
