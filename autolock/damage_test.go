@@ -237,7 +237,7 @@ func TestStrictBlocks(t *testing.T) {
 			}
 		}
 	}
-	newer := with(clear, 0, func(b *pem.Block) { b.Headers["Version"] = "4" })
+	newer := with(clear, 0, func(b *pem.Block) { b.Headers["Version"] = "5" })
 	if _, err := autolock.ParseKeyFile(newer); warden.CodeOf(err) != warden.CodeUnsupported {
 		t.Errorf("a newer version: %v, want code unsupported", err)
 	}

@@ -3,6 +3,7 @@ package fuzz_test
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/hex"
 	"encoding/pem"
 	"os"
 	"path/filepath"
@@ -11,6 +12,16 @@ import (
 	"warden"
 	"warden/autolock"
 )
+
+// hexWrapper has wrapped the host keys of the seeds.
+type hexWrapper struct{}
+
+func (hexWrapper) Wrap(key []byte) ([]byte, error) { return hex.AppendEncode(nil, key), nil }
+
+func (hexWrapper) Unwrap(wrapped []byte) ([]byte, error) {
+	key, _ := hex.AppendDecode(nil, wrapped) // UnlockWith refuses a wrong key.
+	return key, nil
+}
 
 // FuzzKeyFile: no bytes make ParseKeyFile or Unlock panic; what parses can be written again and
 // then means the same; the rest is refused with a code that stops the start. With repair the digest
@@ -30,14 +41,17 @@ func FuzzKeyFile(f *testing.F) {
 		if err != nil {
 			return autolock.Identity{}, err
 		}
+		if file.Locked && file.Recipient() == nil {
+			return file.UnlockWith(hexWrapper{})
+		}
 		if file.Locked {
 			return file.Unlock(unlock)
 		}
 		return file.Identity()
 	}
 	seeds, err := filepath.Glob(filepath.Join(testdata, "v?-*.key"))
-	if err != nil || len(seeds) != 4 {
-		f.Fatalf("%d seeds, %v, want 4", len(seeds), err)
+	if err != nil || len(seeds) != 5 {
+		f.Fatalf("%d seeds, %v, want 5", len(seeds), err)
 	}
 	for _, seed := range seeds {
 		data, err := os.ReadFile(seed)
@@ -70,7 +84,7 @@ func FuzzKeyFile(f *testing.F) {
 		}
 		path := filepath.Join(t.TempDir(), "node.key")
 		var to *autolock.Recipient
-		if id.HostKey != nil {
+		if id.HostKey != nil && !id.IsSealedWorker() {
 			to = new(unlock.Recipient())
 		}
 		if err := autolock.WriteKeyFile(path, id, to); err != nil {

@@ -7,7 +7,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 go=${GO:-go}
 
-for package in ./fuzz ./cmd/wardenctl/internal/clusterfile; do
+for package in ./fuzz ./cmd/wardenctl/internal/clusterfile ./internal/keys/tpm; do
   listed=$($go test $package -list '^Fuzz')
   for target in $(grep '^Fuzz' <<<"$listed" | grep -e "$1"); do
     echo "== $target"

@@ -65,6 +65,9 @@ func (m *TPM) Kill() {
 	os.Remove(m.Socket)
 }
 
+// StateFile returns the path of the file with the TPM's seeds. A copy of it clones the TPM.
+func (m *TPM) StateFile() string { return filepath.Join(filepath.Dir(m.Socket), "tpm2-00.permall") }
+
 // Tool runs a program of tpm2-tools on the TPM, and returns its output.
 func (m *TPM) Tool(program string, args ...string) []byte {
 	m.t.Helper()

@@ -105,16 +105,20 @@ func (d Device) Unwrap(text []byte) ([]byte, error) {
 			return nil, warden.Hint(warden.Errorf(warden.CodeCorrupt, "", "the box is damaged, or needs a newer Warden"), warden.HintOf(errDamaged))
 		}
 		return nil, warden.Hint(warden.Errorf(warden.CodeWrongKey, "", "the data was sealed to another TPM; this TPM's key is %s", strings.Join(own, " or ")),
-			"seal it to the key that `warden tpm-key` prints on this host")
+			"put the disk back into its host, or give the virtual machine its former TPM")
 	})
 }
 
-// Unbox is Unwrap for a text that has boxes. It returns any other text as it is.
+// Unbox is Unwrap for a file that a user gives. It returns a text without boxes as it is.
 func (d Device) Unbox(text []byte) ([]byte, error) {
 	if Find(text) == nil {
 		return text, nil
 	}
-	return d.Unwrap(text)
+	data, err := d.Unwrap(text)
+	if warden.CodeOf(err) == warden.CodeWrongKey {
+		err = warden.Hint(err, "use the file that is meant for this host, or seal the data to the key that `warden tpm-key` prints here")
+	}
+	return data, err
 }
 
 // derive loads the endorsement key of one kind. The caller flushes the handle.
@@ -184,7 +188,9 @@ func isAboutParameter(err error) (is bool) {
 }
 
 // flush frees a handle. If that fails, the kernel frees the handle when the device is closed.
-func flush(t transport.TPM, handle tpm2.TPMHandle) { _, _ = tpm2.FlushContext{FlushHandle: handle}.Execute(t) }
+func flush(t transport.TPM, handle tpm2.TPMHandle) {
+	_, _ = tpm2.FlushContext{FlushHandle: handle}.Execute(t)
+}
 
 // use opens the TPM for one call of f.
 func use[T any](d Device, f func(transport.TPM) (T, error)) (T, error) {
