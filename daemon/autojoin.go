@@ -4,16 +4,14 @@ import (
 	"context"
 	"crypto"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"time"
 
 	"warden"
 	"warden/api"
+	"warden/autolock"
 	"warden/ca"
 	"warden/internal/durable"
-	"warden/internal/lazy"
-	"warden/internal/textfile"
 	"warden/join"
 	"warden/tokens"
 )
@@ -24,9 +22,6 @@ const (
 	autoJoinMin = time.Second
 	autoJoinMax = 30 * time.Second
 )
-
-// tokenFileMax leaves room for comments in a token file.
-const tokenFileMax = 64 << 10
 
 // markJoined records for ever that this host has been in a cluster. The record is written when the
 // node starts, so that it also covers a key file that is lost or deleted by hand. A leave and an
@@ -43,8 +38,8 @@ type autoJoiner struct {
 	env
 	op    *sync.Mutex // Daemon.op
 	guard *hostGuard
-	enter func(*api.JoinGrant, crypto.Signer, *joinGuard) error // Daemon.enter
-	last  outcome                                               // of the last attempt
+	enter func(*api.JoinGrant, crypto.Signer, *joinGuard, *autolock.HostKey) error // Daemon.enter
+	last  outcome                                                                  // of the last attempt
 }
 
 // allowed reports whether the node has a token file, and has never been in a cluster.
@@ -72,8 +67,9 @@ func (j *autoJoiner) run(ctx context.Context) {
 	var last tokens.Token
 	var due time.Time
 	pause := autoJoinMin
+	file := tokenFile{path: j.cfg.JoinTokenFile, tpm: j.cfg.tpm(ctx)}
 	for again := true; again && j.allowed(); again = warden.Sleep(ctx, autoJoinMin/2) {
-		token, err := readToken(ctx, j.cfg.JoinTokenFile)
+		token, err := file.read(ctx)
 		if err == nil && (token.ID != last.ID || token.Key() != last.Key()) {
 			last, pause, due, request.Key = token, autoJoinMin, time.Time{}, nil
 		}
@@ -103,6 +99,10 @@ func (j *autoJoiner) joinAsWorker(ctx context.Context, token tokens.Token, reque
 	if err != nil {
 		return err
 	}
+	workerKey, err := j.cfg.newWorkerKey(ctx)
+	if err != nil {
+		return warden.Wrap(op, err)
+	}
 	j.op.Lock()
 	if err = j.node.fresh(""); err == nil {
 		err = j.guard.beginJoin(g, request)
@@ -126,14 +126,14 @@ func (j *autoJoiner) joinAsWorker(ctx context.Context, token tokens.Token, reque
 	if err != nil {
 		return err
 	}
-	if err = j.enterAsWorker(grant, *request, g); err != nil {
+	if err = j.enterAsWorker(grant, *request, g, workerKey); err != nil {
 		err = withdraw(ctx, j.logger, addresses, token, *request, grant.NodeId, warden.Wrap(op, err))
 		request.Key = nil
 	}
 	return err
 }
 
-func (j *autoJoiner) enterAsWorker(grant *api.JoinGrant, request join.Request, g *joinGuard) error {
+func (j *autoJoiner) enterAsWorker(grant *api.JoinGrant, request join.Request, g *joinGuard, workerKey *autolock.HostKey) error {
 	j.op.Lock()
 	defer j.op.Unlock()
 	switch {
@@ -145,35 +145,9 @@ func (j *autoJoiner) enterAsWorker(grant *api.JoinGrant, request join.Request, g
 	if err := j.dir.wipe(j.cfg.Executor); err != nil {
 		return err
 	}
-	if err := j.enter(grant, request.Key, g); err != nil {
+	if err := j.enter(grant, request.Key, g, workerKey); err != nil {
 		return err
 	}
 	j.logger.Info("joined by itself", "cluster_id", grant.ClusterId, "node_id", grant.NodeId, "zone", grant.Zone)
 	return nil
-}
-
-var (
-	commentPattern = lazy.Regexp(`#[^\r\n]*`)
-	tokenPattern   = lazy.Regexp(`(WDN[A-Z]{3}|SWMTKN)-[0-9A-Za-z-]+`)
-)
-
-// readToken reads the join token in a file. The file may have other text, such as comments or all
-// that `wardenctl swarm join-token` prints. No error quotes the file.
-func readToken(ctx context.Context, path string) (tokens.Token, error) {
-	const hint = "write the output of `wardenctl swarm join-token --quiet worker` to that file; the daemon needs no restart"
-	text, err := textfile.Read(ctx, path, tokenFileMax)
-	if err != nil {
-		return tokens.Token{}, warden.Hint(err, hint)
-	}
-	op := "reading " + path
-	switch found := slices.Compact(tokenPattern().FindAllString(commentPattern().ReplaceAllString(string(text), ""), -1)); len(found) {
-	case 0:
-		err = warden.Errorf(warden.CodeInvalid, op, "the file has no join token, which begins with %s", tokens.Prefix)
-	case 1:
-		token, err := tokens.Parse(found[0])
-		return token, warden.Wrap(op, err)
-	default:
-		err = warden.Errorf(warden.CodeInvalid, op, "the file has several tokens")
-	}
-	return tokens.Token{}, warden.Hint(err, hint)
 }

@@ -12,6 +12,7 @@ import (
 	"warden/api"
 	"warden/autolock"
 	"warden/autolock/program"
+	"warden/ca"
 	"warden/policy"
 )
 
@@ -22,6 +23,26 @@ var (
 	errForbidden = warden.Hint(warden.Errorf(warden.CodeDenied, "", "the cluster has forbidden automatic unlock while this manager was down"), hintUnlockByHand)
 	errNoHostKey = warden.Hint(warden.Errorf(warden.CodeLocked, "", "its key file has no host key, because the cluster forbids automatic unlock or the unlock program has not wrapped one yet"), hintUnlockByHand)
 )
+
+// withTPM stands for the host's TPM in the place of an unlock program.
+const withTPM = "its TPM"
+
+// unlocksWith returns the path of the unlock program, withTPM, or "" if a manager has neither.
+func (c Config) unlocksWith() string {
+	if c.UnlockProgram == "" && c.Seal == SealTPM {
+		return withTPM
+	}
+	return c.UnlockProgram
+}
+
+// unlockProgram returns what wraps a manager's host key. The daemon treats the TPM as an unlock
+// program that is built in.
+func (c Config) unlockProgram(ctx context.Context) autolock.Wrapper {
+	if c.unlocksWith() == withTPM {
+		return c.tpm(ctx)
+	}
+	return program.New(ctx, c.UnlockProgram)
+}
 
 // programHealth holds the result of the last use of the unlock program. Safe for concurrent use.
 type programHealth struct {
@@ -57,11 +78,11 @@ func withRemedy(err error) error {
 // startAutoUnlock lets a locked manager try its unlock program in the background, until the manager
 // is not locked or stop is called.
 func (u *unlocker) startAutoUnlock() (stop func()) {
-	if u.cfg.UnlockProgram == "" {
+	if u.cfg.unlocksWith() == "" {
 		return func() {}
 	}
 	return background(u.trying, func(ctx context.Context) {
-		p := program.New(ctx, u.cfg.UnlockProgram)
+		p := u.cfg.unlockProgram(ctx)
 		for pause := lockBackoffMin; u.tryAutoUnlock(ctx, p) && warden.Sleep(ctx, pause); {
 			pause = min(2*pause, lockBackoffMax)
 		}
@@ -72,7 +93,7 @@ func (u *unlocker) startAutoUnlock() (stop func()) {
 // while the program runs, so an operator can unlock the manager meanwhile.
 func (u *unlocker) tryAutoUnlock(ctx context.Context, w autolock.Wrapper) (again bool) {
 	kf := u.node.now().locked
-	if kf == nil {
+	if kf == nil || kf.Role != ca.RoleManager {
 		return false
 	}
 	if !kf.HasHostKey() {
@@ -95,7 +116,7 @@ func (u *unlocker) tryAutoUnlock(ctx context.Context, w autolock.Wrapper) (again
 	}
 	u.noteUnlock(&api.Actor{Kind: policy.KindSystem, Name: "auto-unlock", Via: kf.NodeID}, err)
 	if err == nil {
-		u.logger.Info("unlocked automatically", "program", u.cfg.UnlockProgram)
+		u.logger.Info("unlocked automatically", "program", u.cfg.unlocksWith())
 		return false
 	}
 	if !errors.Is(err, errForbidden) {
@@ -126,12 +147,12 @@ func (u *unlocker) whyStillLocked(kf *autolock.KeyFile) error {
 		return warden.Wrap(op+", and keeps trying", err)
 	case err != nil:
 		return warden.Wrap(op, err)
-	case u.cfg.UnlockProgram != "" && !kf.HasHostKey():
+	case u.cfg.unlocksWith() != "" && !kf.HasHostKey():
 		return warden.Wrap(op, errNoHostKey)
-	case u.cfg.UnlockProgram != "":
-		return warden.Hint(warden.Errorf(warden.CodeLocked, "", "this manager is trying to unlock itself with %s", u.cfg.UnlockProgram), "wait, or "+hintUnlockByHand)
+	case u.cfg.unlocksWith() != "":
+		return warden.Hint(warden.Errorf(warden.CodeLocked, "", "this manager is trying to unlock itself with %s", u.cfg.unlocksWith()), "wait, or "+hintUnlockByHand)
 	case kf.HasHostKey():
-		return warden.Hint(warden.Errorf(warden.CodeLocked, op, "the daemon runs without --unlock-program"), hintUnlockByHand)
+		return warden.Hint(warden.Errorf(warden.CodeLocked, op, "the daemon runs without --unlock-program or --seal tpm"), hintUnlockByHand)
 	}
 	return nil
 }

@@ -80,6 +80,11 @@ type Config struct {
 	// UnlockProgram is the absolute path of the program with which a manager unlocks itself if the
 	// cluster allows that, or empty.
 	UnlockProgram string
+	// Seal is SealTPM, SealOff or empty. With SealTPM, a manager without an UnlockProgram uses the
+	// TPM in its place.
+	Seal string
+	// TPMDevice names the host's TPM, in the syntax of WARDEN_TPM2_DEVICE. Empty means the first.
+	TPMDevice string
 
 	// LogTLSDir holds the TLS files for the receivers of logs; see agent.LogForwarding.
 	LogTLSDir string
@@ -137,6 +142,7 @@ type Daemon struct {
 	guard    hostGuard
 	ports    ports
 	unlocker unlocker
+	seal     hostSeal
 	autoJoin autoJoiner
 	report   reporter
 	verdicts *verdicts
@@ -159,9 +165,10 @@ func newDaemon(ctx context.Context, cfg Config) *Daemon {
 		finder: finder{env: e}, guard: hostGuard{e}, ports: ports{env: e}, network: networkClient{env: e}}
 	d.unlocker = unlocker{env: e, op: &d.op, start: d.start}
 	d.unlocker.trying, d.unlocker.stopTrying = context.WithCancel(ctx)
+	d.seal = hostSeal{env: e, op: &d.op, start: d.start, wake: make(chan struct{}, 1)}
 	d.autoJoin = autoJoiner{env: e, op: &d.op, guard: &d.guard, enter: d.enter}
 	d.verdicts = newVerdicts((&local{d: d}).findings)
-	d.report = reporter{env: e, finder: &d.finder, ports: &d.ports, unlocker: &d.unlocker, autoJoin: &d.autoJoin}
+	d.report = reporter{env: e, finder: &d.finder, ports: &d.ports, unlocker: &d.unlocker, seal: &d.seal, autoJoin: &d.autoJoin}
 	return d
 }
 
@@ -213,6 +220,7 @@ func run(ctx context.Context, cfg Config) error {
 	d.logger.Info("started", "state", d.node.now().state, "state_dir", cfg.StateDir, "socket", cfg.Socket, "version", cfg.Version)
 	stopDiscovery := d.startDiscovery(ctx)
 	stopAutoUnlock := d.unlocker.startAutoUnlock()
+	stopSealing := background(ctx, d.seal.run)
 	server := calls.socketServer()
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(socket) }()
@@ -226,6 +234,7 @@ func run(ctx context.Context, cfg Config) error {
 	stopDocker()
 	stopDiscovery()
 	stopAutoUnlock()
+	stopSealing()
 	d.shutDown()
 	d.logger.Info("stopped")
 	return err
@@ -281,26 +290,38 @@ func (d *Daemon) load() error {
 			return err
 		}
 	}
-	if kf.Locked {
-		inbox, err := courier.NewInbox()
+	switch {
+	case !kf.Locked:
+		id, err := kf.Identity()
 		if err != nil {
 			return err
 		}
-		d.unlocker.shares.expect(kf.KeyID, d.dir.readShares())
-		d.node.set(func(s *snapshot) { s.state, s.locked, s.inbox = StateLocked, kf, inbox })
-		d.network.start(d.ctx) // Tasks keep running while the manager is locked.
-		d.ports.reserve(d.ctx, d.network.running, kf.Role)
-		d.guardTasks(kf)
-		if d.cfg.UnlockProgram == "" || !kf.HasHostKey() {
-			d.logger.Warn("locked: needs the unlock key", "unlock_key_id", kf.KeyID)
+		return d.start(id, nil, false)
+	case kf.Role == ca.RoleWorker:
+		if id, ok := d.seal.openAtStart(d.ctx, kf); ok {
+			return d.start(id, nil, false)
 		}
-		return nil
+	case d.cfg.unlocksWith() == "" || !kf.HasHostKey():
+		d.logger.Warn("locked: needs the unlock key", "unlock_key_id", kf.KeyID)
 	}
-	id, err := kf.Identity()
+	return d.startLocked(kf)
+}
+
+// startLocked runs the parts of a node that need no key. Its tasks keep running.
+func (d *Daemon) startLocked(kf *autolock.KeyFile) error {
+	inbox, err := courier.NewInbox()
 	if err != nil {
 		return err
 	}
-	return d.start(id, nil, false)
+	d.unlocker.shares.expect(kf.KeyID, d.dir.readShares())
+	d.node.set(func(s *snapshot) { s.state, s.locked, s.inbox = StateLocked, kf, inbox })
+	// A guarded network needs the zone keys. Without them, it stays as the last daemon left it.
+	if !kf.Guarded {
+		d.network.start(d.ctx)
+		d.ports.reserve(d.ctx, d.network.running, kf.Role)
+	}
+	d.guardTasks(kf)
+	return nil
 }
 
 // background runs each job in a goroutine. stop ends their context and waits for them.
@@ -360,6 +381,8 @@ func (d *Daemon) start(id autolock.Identity, to *autolock.Recipient, automatic b
 	d.unlocker.shares.forget()
 	d.node.set(func(s *snapshot) { s.state, s.message, s.locked, s.inbox = StateRunning, "", nil, nil })
 	d.unlocker.stopTrying()
+	d.seal.last.set(nil)
+	d.seal.kick()
 	return nil
 }
 
@@ -442,7 +465,7 @@ func (d *Daemon) halt() {
 }
 
 func (d *Daemon) startAgent() {
-	if d.stop != nil { // set by guardTasks if the manager was locked
+	if d.stop != nil { // set by guardTasks if the node was locked
 		d.stop()
 	}
 	d.finder.attempts.ended() // Forget the refusals of an earlier identity.
@@ -482,7 +505,14 @@ func (d *Daemon) install(r *api.InstallRequest) error {
 	if i == nil {
 		return warden.Errorf(warden.CodeUninitialized, "installing a leaf", "the node has left its cluster")
 	}
-	roleChanged, err := i.install(r)
+	var hostKey *autolock.HostKey
+	if id, _ := i.now(); id.Role == ca.RoleManager && r.Role == api.Role_ROLE_WORKER {
+		var err error
+		if hostKey, err = d.cfg.newWorkerKey(d.ctx); err != nil {
+			return err
+		}
+	}
+	roleChanged, err := i.install(r, hostKey)
 	d.report.installs.Add("", tally.Result(string(warden.CodeOf(err))))
 	if err != nil {
 		// If the leaf is not valid yet or has expired, a clock is wrong. That is no sign of a
@@ -526,6 +556,7 @@ func (d *Daemon) follow(i *identity) {
 		return
 	}
 	d.logger.Info("changed role", "role", id.Role)
+	d.seal.kick()
 	if id.Role != ca.RoleManager {
 		d.ports.reserve(d.ctx, d.network.running, id.Role)
 		return

@@ -396,9 +396,9 @@ func TestReadToken(t *testing.T) {
 		"": "no join token", text[:len(text)-9]: "malformed", text + "\n" + other: "several", "SWMTKN-1-abc": "Docker Swarm",
 	} {
 		testca.Replace(t, path, []byte(content))
-		got, err := readToken(t.Context(), path)
+		got, err := (&tokenFile{path: path}).read(t.Context())
 		if (err == nil) != (want == "") || err == nil && got.ID != minted.ID || err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), minted.ID)) {
-			t.Errorf("readToken(%q) = %s, %v, want the token, or the error %q", content, got.ID, err, want)
+			t.Errorf("read(%q) = %s, %v, want the token, or the error %q", content, got.ID, err, want)
 		}
 	}
 }

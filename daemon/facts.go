@@ -16,13 +16,15 @@ func (rep *reporter) facts() *api.Facts {
 	n.State = now.state
 	locked, i, a, m := now.locked, now.identity, now.agent, now.manager
 	switch {
+	case now.lockedWorker() != nil:
+		n.Role = ca.RoleWorker
 	case locked != nil:
 		n.Role, n.LockState, n.UnlockKeyId = ca.RoleManager, "locked", locked.KeyID
 		n.AutoUnlock = locked.HasHostKey()
 	case i != nil:
 		id, leaf := i.now()
 		n.Role, n.LeafNotBeforeNs, n.LeafNotAfterNs = id.Role, leaf.NotBefore.UnixNano(), leaf.NotAfter.UnixNano()
-		n.AutoUnlock = id.HostKey != nil
+		n.AutoUnlock = id.HostKey != nil && id.Role == ca.RoleManager
 	}
 	_, disk := rep.lookAtDisks()
 	n.DiskFreeBytes, n.DiskSizeBytes = uint64(disk.free), uint64(disk.size)

@@ -9,6 +9,7 @@ import (
 	"warden/executor"
 	"warden/guard"
 	"warden/internal/durable"
+	"warden/internal/sensitive"
 )
 
 // hostGuard keeps the pins and the zone keys of a guarded host in the state directory. The caller
@@ -46,17 +47,18 @@ var errNotGuarded = warden.Hint(warden.Errorf(warden.CodeInvalid, "", "this host
 	"only a fresh host can become guarded, with `wardenctl swarm join --guard PIN --guard-key FILE`")
 
 // SetGuard stores another pin, other zone keys, or both, and puts them in force.
-func (l *local) SetGuard(_ context.Context, r *api.GuardSettings) (*api.HostGuard, error) {
+func (l *local) SetGuard(ctx context.Context, r *api.GuardSettings) (*api.HostGuard, error) {
 	defer clear(r.Keys)
+	defer l.d.seal.kick()
 	l.d.op.Lock()
 	defer l.d.op.Unlock()
-	if err := l.d.guard.set(r); err != nil {
+	if err := l.d.guard.set(ctx, r); err != nil {
 		return nil, api.Error(warden.Wrap("changing the guard", err))
 	}
 	return l.d.guard.describe(), nil
 }
 
-func (h *hostGuard) set(r *api.GuardSettings) error {
+func (h *hostGuard) set(ctx context.Context, r *api.GuardSettings) error {
 	if h.describe() == nil {
 		return errNotGuarded
 	}
@@ -70,7 +72,7 @@ func (h *hostGuard) set(r *api.GuardSettings) error {
 		return err
 	}
 	if len(r.Keys) > 0 {
-		if err := h.setZoneKeys(p, r.Keys, repin); err != nil {
+		if err := h.setZoneKeys(ctx, p, r, repin); err != nil {
 			return err
 		}
 	}
@@ -92,12 +94,15 @@ func (h *hostGuard) set(r *api.GuardSettings) error {
 
 // setZoneKeys replaces the node's zone keys by those in the file. The key in use may go only if the
 // node also gets a pin, because an outdated file would cut the node off.
-func (h *hostGuard) setZoneKeys(p pins, file []byte, repin bool) error {
+func (h *hostGuard) setZoneKeys(ctx context.Context, p pins, r *api.GuardSettings, repin bool) error {
+	if h.node.now().lockedWorker() != nil {
+		return workerIsLocked("")
+	}
 	l := h.node.ledger()
 	if l == nil {
 		return warden.Hint(warden.Errorf(warden.CodeUninitialized, "", "a host outside a cluster keeps no zone key"), "give the file to `wardenctl swarm join --guard PIN --guard-key FILE`")
 	}
-	keys, err := guard.ParseKeys(file)
+	keys, err := h.cfg.parseZoneKeys(ctx, r.Keys)
 	if err != nil {
 		return err
 	}
@@ -108,12 +113,27 @@ func (h *hostGuard) setZoneKeys(p pins, file []byte, repin bool) error {
 		return warden.Hint(warden.Errorf(warden.CodeWrongKey, "", "the file lacks zone key %s, which the node's charter names", guard.KeyID(used)),
 			"use the newest key file. To drop that key all the same, also give the newest pin: `wardenctl swarm guard PIN --key FILE`")
 	}
-	if err := h.dir.writeZoneKeys(keys); err != nil {
+	if err := h.dir.noteKeyFile(keys, r.KeyFile); err != nil {
+		return err
+	}
+	if err := h.node.now().identity.storeZoneKeys(keys); err != nil {
 		return err
 	}
 	l.SetKeys(keys)
 	h.logger.Info("changed the zone keys", "key_ids", keys.IDs())
 	return nil
+}
+
+// storeZoneKeys replaces the zone keys on the disk.
+func (i *identity) storeZoneKeys(keys *guard.Keys) error {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if !i.id.IsSealedWorker() {
+		return stateDir{path: i.dir}.writeZoneKeys(keys)
+	}
+	next := i.id
+	next.ZoneKeys = sensitive.New(keys.Encode())
+	return i.rewriteWorker(next)
 }
 
 // settle ends the guard of a host that has left its cluster, if unguard is set. It adds a
@@ -152,6 +172,9 @@ func (d *Daemon) removeVolume(ctx context.Context, name string) error {
 	defer d.op.Unlock()
 	if d.guard.describe() == nil {
 		return warden.Hint(errNotGuarded, "to delete the volume's data, run `wardenctl volume rm` on a manager")
+	}
+	if d.node.now().lockedWorker() != nil { // Only the agent knows whether a task uses the volume.
+		return workerIsLocked("")
 	}
 	_, _, a := d.node.parts()
 	// A missing volume is removed too, which completes an interrupted removal.

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"warden/guard"
 	"warden/guard/ledger"
 	"warden/internal/durable"
+	"warden/internal/sensitive"
 	"warden/internal/textfile"
 )
 
@@ -20,7 +22,8 @@ const (
 	ledgerDir = "guard/ledger"
 	// joinPinsFile has the format of pinFile. It exists once a repeated join has brought a new pin.
 	joinPinsFile = "guard/join-pins"
-	// zoneKeyFile is in identityDir, so every wipe removes it.
+	// zoneKeyFile is in identityDir, so every wipe removes it. A sealed node has its zone keys in
+	// its key file instead.
 	zoneKeyFile = "identity/zone.key"
 )
 
@@ -110,21 +113,28 @@ func writePinFile(path, zone string, all []guard.Hash) error {
 }
 
 func (s stateDir) writeZoneKeys(keys *guard.Keys) error {
+	if err := s.noteClearKeys(keys, ""); err != nil {
+		return err
+	}
 	data := keys.Encode()
 	defer clear(data)
 	return writeIdentityFile(s.path, zoneKeyFile, data)
 }
 
-// openLedger opens the ledger of a guarded node whose leaf names the zone. Errors: CodeCorrupt,
-// CodePermissions.
-func (s stateDir) openLedger(zone string) (*ledger.Ledger, error) {
+// openLedger opens the ledger of a guarded node whose leaf names the zone. sealed has the zone keys
+// of a sealed node, and is empty otherwise. Errors: CodeCorrupt, CodePermissions.
+func (s stateDir) openLedger(zone string, sealed sensitive.Bytes) (*ledger.Ledger, error) {
 	p, err := s.readPins()
 	if err != nil {
 		return nil, err
 	}
 	path := s.file(zoneKeyFile)
 	hint := "copy the key file of zone " + zone + " to " + path + ", with mode 0600"
-	data, readErr := durable.ReadPrivate(path, guard.KeyFileMax)
+	var data []byte
+	readErr := sealed.Use(func(keys []byte) error { data = bytes.Clone(keys); return nil })
+	if sealed.Len() == 0 {
+		data, readErr = durable.ReadPrivate(path, guard.KeyFileMax)
+	}
 	defer clear(data)
 	keys, err := guard.ParseKeys(data)
 	if err := cmp.Or(readErr, warden.Wrap("reading "+path, err)); err != nil {

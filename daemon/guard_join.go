@@ -6,9 +6,12 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/autolock"
 	"warden/ca"
 	"warden/guard"
 	"warden/guard/ledger"
+	"warden/internal/keys/tpm"
+	"warden/internal/sensitive"
 	"warden/internal/textfile"
 	"warden/join"
 )
@@ -17,11 +20,12 @@ import (
 type joinGuard struct {
 	pin  guard.Hash
 	keys *guard.Keys
+	file string // the file on this host that has the keys in clear, or ""
 }
 
 // parseJoinGuard parses the pin and the zone keys of a join. It returns nil if s is nil. Errors:
-// CodeInvalid, CodeTooLarge.
-func parseJoinGuard(s *api.GuardSettings) (*joinGuard, error) {
+// CodeInvalid, and those of parseZoneKeys.
+func (c Config) parseJoinGuard(ctx context.Context, s *api.GuardSettings) (*joinGuard, error) {
 	if s == nil {
 		return nil, nil
 	}
@@ -29,8 +33,22 @@ func parseJoinGuard(s *api.GuardSettings) (*joinGuard, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys, err := guard.ParseKeys(s.Keys)
-	return &joinGuard{pin, keys}, err
+	keys, err := c.parseZoneKeys(ctx, s.Keys)
+	return &joinGuard{pin, keys, s.KeyFile}, err
+}
+
+// parseZoneKeys reads a zone key file, or a box of one. Errors: those of guard.ParseKeys and of the
+// TPM.
+func (c Config) parseZoneKeys(ctx context.Context, text []byte) (*guard.Keys, error) {
+	if tpm.Find(text) == nil {
+		return guard.ParseKeys(text)
+	}
+	opened, err := c.tpm(ctx).Unbox(text)
+	if err != nil {
+		return nil, warden.Wrap("opening the zone key", err)
+	}
+	defer clear(opened)
+	return guard.ParseKeys(opened)
 }
 
 func pinOf(b []byte) (guard.Hash, error) {
@@ -46,13 +64,17 @@ func (c Config) joinGuard(ctx context.Context) (*joinGuard, error) {
 	if c.GuardKeyFile == "" {
 		return nil, nil
 	}
-	text, err := textfile.Read(ctx, c.GuardKeyFile, guard.KeyFileMax)
+	text, err := textfile.Read(ctx, c.GuardKeyFile, tpm.FileMax)
 	if err != nil {
 		return nil, warden.Hint(err, "copy the zone's key file there; the daemon needs no restart")
 	}
 	defer clear(text)
-	keys, err := guard.ParseKeys(text)
-	return &joinGuard{c.GuardPin, keys}, warden.Wrap("reading "+c.GuardKeyFile, err)
+	g := &joinGuard{pin: c.GuardPin}
+	if tpm.Find(text) == nil {
+		g.file = c.GuardKeyFile
+	}
+	g.keys, err = c.parseZoneKeys(ctx, text)
+	return g, warden.Wrap("reading "+c.GuardKeyFile, err)
 }
 
 // checkUnguarded returns CodeDenied if the host is guarded, or is meant to become guarded.
@@ -134,8 +156,9 @@ func (p pins) checkKeys(keys *guard.Keys) error {
 			"with `wardenctl swarm leave --unguard`")
 }
 
-// store checks the grant against g, and stores the pin and the keys.
-func (h *hostGuard) store(g *joinGuard, grant *api.JoinGrant) error {
+// store checks the grant against g, and stores the pin and the keys. The keys of a sealed node go into
+// id instead.
+func (h *hostGuard) store(g *joinGuard, grant *api.JoinGrant, id *autolock.Identity) error {
 	p, err := h.pinsFor(g)
 	if err != nil || g == nil {
 		return err
@@ -146,6 +169,13 @@ func (h *hostGuard) store(g *joinGuard, grant *api.JoinGrant) error {
 	}
 	if err := h.dir.writePins(p); err != nil {
 		return err
+	}
+	if err := h.dir.noteKeyFile(g.keys, g.file); err != nil {
+		return err
+	}
+	if id.IsSealedWorker() {
+		id.ZoneKeys = sensitive.New(g.keys.Encode())
+		return nil
 	}
 	return h.dir.writeZoneKeys(g.keys)
 }

@@ -23,13 +23,13 @@ func TestARepeatedJoinNeverMovesAHostToAnotherChain(t *testing.T) {
 	}
 	h.check(h.enter(old.Charter.Pin(), api.Role_ROLE_WORKER, "pci"))
 	holds("the first chain", old, 1)
-	h.check(h.d.guard.set(&api.GuardSettings{Pin: next.Charter.Pin().Bytes()}))
+	h.check(h.d.guard.set(t.Context(), &api.GuardSettings{Pin: next.Charter.Pin().Bytes()}))
 	holds("the new chain", next, 1)
 
 	old.Order(old.Spec("miner", "true"))
 	rejoin(old)
 	holds("the old chain, after a join with its later pin", old, 0)
-	h.check(h.d.guard.set(&api.GuardSettings{Pin: next.Charter.Pin().Bytes()}))
+	h.check(h.d.guard.set(t.Context(), &api.GuardSettings{Pin: next.Charter.Pin().Bytes()}))
 	if got := h.d.guard.describe().Report.Length; got != 1 || exists(h.path(joinPinsFile)) {
 		t.Fatalf("after setGuard, %d entries are in force, want 1 and no file %s", got, joinPinsFile)
 	}

@@ -61,7 +61,7 @@ func (h *guardedHost) enter(pin guard.Hash, role api.Role, zone string) error {
 	return h.d.enter(&api.JoinGrant{
 		ClusterId: h.pki.id, NodeId: h.id, Role: role, Zone: zone, Chain: h.leaf(must[[]byte](h.t)(ca.NewCSR(key)), role.Word(), zone), Lock: h.lock(),
 		Managers: &api.ManagerList{Managers: []*api.ManagerInfo{{NodeId: warden.NewID(), Address: testcluster.Address(2377)}}},
-	}, key, &joinGuard{pin, h.zone.Keys})
+	}, key, &joinGuard{pin: pin, keys: h.zone.Keys}, must[*autolock.HostKey](h.t)(h.d.cfg.newWorkerKey(h.t.Context())))
 }
 
 func TestAGuardedNodeStaysAWorkerOfItsZone(t *testing.T) {
@@ -148,7 +148,7 @@ func TestAJoinAfterAnEvictionNeverGoesBack(t *testing.T) {
 		if err := h.d.dir.checkVacant(); warden.CodeOf(err) != warden.CodeDenied {
 			t.Errorf("restoring on the evicted host = %v, want [denied]", err)
 		}
-		if err := h.d.guard.beginJoin(&joinGuard{given, guardtest.New(t, "dmz").Keys}, &join.Request{}); warden.CodeOf(err) != warden.CodeDenied {
+		if err := h.d.guard.beginJoin(&joinGuard{pin: given, keys: guardtest.New(t, "dmz").Keys}, &join.Request{}); warden.CodeOf(err) != warden.CodeDenied {
 			t.Errorf("joining another guarded zone = %v, want [denied]", err)
 		}
 		h.check(h.enter(given, api.Role_ROLE_WORKER, "pci"))
@@ -158,7 +158,7 @@ func TestAJoinAfterAnEvictionNeverGoesBack(t *testing.T) {
 	}
 	again(at(2), at(2), 4)
 	again(at(1), at(2), 4)
-	h.check(h.d.guard.set(&api.GuardSettings{Pin: other.Bytes()}))
+	h.check(h.d.guard.set(t.Context(), &api.GuardSettings{Pin: other.Bytes()}))
 	h.check(os.RemoveAll(h.path(ledgerDir))) // The other chain would replace these files.
 	again(at(2), other, 0)
 	newer := guard.Sum([]byte("an entry that the node has not seen"))

@@ -56,7 +56,7 @@ func TestOnlyHandoversToTheCurrentKeyAreRead(t *testing.T) {
 	renewAs := func(role string) {
 		t.Helper()
 		if _, err := i.install(&api.InstallRequest{Chain: p.chain(t, must[[]byte](t)(i.renew()), self, role),
-			Lock: &api.LockState{}}); err != nil {
+			Lock: &api.LockState{}}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -27,7 +27,7 @@ import (
 // hostKeyLoop maintains the host key of one running manager.
 type hostKeyLoop struct {
 	*lockLoop
-	program *program.Program
+	program autolock.Wrapper
 	proven  *autolock.HostKey // the last host key of the key file that the program has unwrapped
 	trials  trials
 }
@@ -35,7 +35,7 @@ type hostKeyLoop struct {
 // keepHostKey runs a hostKeyLoop until the lockLoop ends. Each value from wake starts a check,
 // which runs the program only if the host key is new or a trial is due.
 func (l *lockLoop) keepHostKey(wake <-chan struct{}) {
-	h := &hostKeyLoop{lockLoop: l, program: program.New(l.ctx, l.cfg.UnlockProgram)}
+	h := &hostKeyLoop{lockLoop: l, program: l.cfg.unlockProgram(l.ctx)}
 	pause := lockBackoffMin
 	var retry <-chan time.Time
 	ticker := time.NewTicker(trialEvery)
@@ -72,7 +72,11 @@ func (l *lockLoop) keepHostKey(wake <-chan struct{}) {
 			l.logger.Warn("failed to prepare automatic unlock", "error", err, "hint", warden.HintOf(err))
 			retry, pause = time.After(pause), min(2*pause, lockBackoffMax)
 		}
-		l.health.set(h.program.Warning(), cmp.Or(err, failedTrial))
+		var warning string
+		if p, isProgram := h.program.(*program.Program); isProgram {
+			warning = p.Warning()
+		}
+		l.health.set(warning, cmp.Or(err, failedTrial))
 		l.m.LockChanged()
 	}
 }
@@ -101,7 +105,7 @@ func (h *hostKeyLoop) mend(want lock) error {
 	present, spare := h.i.id.HostKey, h.i.spare
 	inUse := present != nil && present != h.i.bridge
 	h.i.mu.Unlock()
-	if h.cfg.UnlockProgram == "" {
+	if h.cfg.unlocksWith() == "" {
 		return h.store(want, present, nil, nil)
 	}
 	if inUse && present != h.proven {

@@ -68,8 +68,7 @@ type identity struct {
 	// agree.
 	mu sync.Mutex
 	id autolock.Identity
-	// recipient is the public key that the key file is sealed to, or nil if the file is not
-	// encrypted.
+	// recipient is the public half of the unlock key that the key file is sealed to, or nil.
 	recipient *autolock.Recipient
 	// spare is the host key for the next DEK, and bridge is the last spare that was used. Both are
 	// nil while the key file has no host key. See hostKeyLoop.
@@ -107,7 +106,7 @@ func openIdentity(dir string, id autolock.Identity, to *autolock.Recipient) (*id
 	}
 	i.handovers = readHandovers(dir, i.leaf.KeyHash)
 	if id.Guarded {
-		if i.ledger, err = (stateDir{path: dir}).openLedger(i.leaf.Zone); err != nil {
+		if i.ledger, err = (stateDir{path: dir}).openLedger(i.leaf.Zone, id.ZoneKeys); err != nil {
 			return nil, err
 		}
 	}
@@ -242,6 +241,11 @@ func (i *identity) now() (autolock.Identity, ca.Identity) {
 	return i.id, i.leaf
 }
 
+func (i *identity) isSealedWorker() bool {
+	id, _ := i.now()
+	return id.IsSealedWorker()
+}
+
 // renew creates the node's next key and returns a CSR for it. The key exists only in memory until
 // install stores it.
 func (i *identity) renew() ([]byte, error) {
@@ -265,8 +269,8 @@ func (i *identity) renew() ([]byte, error) {
 // The request carries the cluster's lock state. A new manager's key file is sealed according to
 // that state from its first write (I9). An existing manager applies a newer lock state in the same
 // write, so that a new key is never sealed to an unlock key that the cluster has replaced. An older
-// lock state is ignored.
-func (i *identity) install(r *api.InstallRequest) (roleChanged bool, err error) {
+// lock state is ignored. After a demotion, the file is sealed to workerKey, unless that is nil.
+func (i *identity) install(r *api.InstallRequest, workerKey *autolock.HostKey) (roleChanged bool, err error) {
 	const op = "installing a leaf"
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -306,7 +310,7 @@ func (i *identity) install(r *api.InstallRequest) (roleChanged bool, err error) 
 		}
 	}
 	next := i.id
-	next.Role, next.Chain = leaf.Role, r.Chain
+	next.Role, next.Chain, next.KeyWasClear = leaf.Role, r.Chain, false
 	if next.Key, err = keyBytes(i.pending); err != nil {
 		return false, err
 	}
@@ -321,15 +325,15 @@ func (i *identity) install(r *api.InstallRequest) (roleChanged bool, err error) 
 			if next.Keyring, err = autolock.NewKeyring(); err != nil {
 				return false, err
 			}
-			next.LockGeneration, next.DEKGeneration, to = want.generation, want.dek, want.to
+			next.HostKey, next.LockGeneration, next.DEKGeneration, to = nil, want.generation, want.dek, want.to
 		case want.ahead(i.id, i.recipient):
 			if next, err = i.relocked(next, want); err != nil {
 				return false, warden.Wrap(op, err)
 			}
 			to = want.to
 		}
-	} else {
-		next.Keyring, next.HostKey, next.LockGeneration, next.DEKGeneration, to = nil, nil, 0, 0, nil
+	} else if i.id.Role == ca.RoleManager {
+		next.Keyring, next.HostKey, next.LockGeneration, next.DEKGeneration, to = nil, workerKey, 0, 0, nil
 	}
 	promoted := leaf.Role == ca.RoleManager && i.id.Role != ca.RoleManager
 	demoted := leaf.Role != ca.RoleManager && i.id.Role == ca.RoleManager

@@ -36,7 +36,7 @@ func TestInstallRefuses(t *testing.T) {
 	csr := must[[]byte](t)(ca.NewCSR(i.cert.PrivateKey.(crypto.Signer)))
 	install := func(what string, code warden.Code, r *api.InstallRequest) {
 		t.Helper()
-		if _, err := i.install(r); warden.CodeOf(err) != code {
+		if _, err := i.install(r, nil); warden.CodeOf(err) != code {
 			t.Errorf("%s: %v [%s], want [%s]", what, err, warden.CodeOf(err), code)
 		}
 	}
@@ -65,7 +65,8 @@ func TestInstallRefuses(t *testing.T) {
 	unlock := must[autolock.UnlockKey](t)(autolock.NewUnlockKey())
 	to := unlock.Recipient()
 	roleChanged, err := i.install(&api.InstallRequest{Chain: p.chain(t, newest, self, ca.RoleManager),
-		Lock: &api.LockState{Autolock: true, Recipient: to[:]}})
+		Lock: &api.LockState{Autolock: true, Recipient: to[:]}}, nil)
+
 	if err != nil || !roleChanged || i.id.Role != ca.RoleManager {
 		t.Fatalf("install = %t, %v, and the role is %s", roleChanged, err, i.id.Role)
 	}
@@ -74,7 +75,7 @@ func TestInstallRefuses(t *testing.T) {
 	if !kf.Locked || kf.Role != ca.RoleManager {
 		t.Errorf("the key file is %+v", kf)
 	}
-	roleChanged, err = i.install(&api.InstallRequest{Chain: p.chain(t, must[[]byte](t)(i.renew()), self, ca.RoleWorker)})
+	roleChanged, err = i.install(&api.InstallRequest{Chain: p.chain(t, must[[]byte](t)(i.renew()), self, ca.RoleWorker)}, nil)
 	if err != nil || !roleChanged || i.id.Role != ca.RoleWorker {
 		t.Fatalf("install = %t, %v, and the role is %s", roleChanged, err, i.id.Role)
 	}
@@ -161,7 +162,7 @@ func TestInstallFollowsNewerLocksOnly(t *testing.T) {
 		before, sealer, to := i.id, i.sealer, *i.recipient
 		record := must[[]byte](t)(sealer.Seal([]byte("x"), nil))
 		r := &api.InstallRequest{Chain: p.chain(t, must[[]byte](t)(i.renew()), id.NodeID, ca.RoleManager), Lock: c.lock}
-		if _, err := i.install(r); err != nil {
+		if _, err := i.install(r, nil); err != nil {
 			t.Fatalf("%s: %v", c.name, err)
 		}
 		if i.sealer != sealer || sealer.UnderPrimary(record) == c.newDEK {
@@ -219,7 +220,7 @@ func TestPinsFollowAManager(t *testing.T) {
 	var keys [][32]byte
 	for range warden.HandoversMax + 2 {
 		if _, err := i.install(&api.InstallRequest{Chain: p.chain(t, must[[]byte](t)(i.renew()), self, ca.RoleManager),
-			Lock: &api.LockState{}}); err != nil {
+			Lock: &api.LockState{}}, nil); err != nil {
 			t.Fatal(err)
 		}
 		keys = append(keys, i.leaf.KeyHash)

@@ -37,7 +37,7 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 	if err := d.node.fresh(op); err != nil && !waits {
 		return nil, err
 	}
-	token, err := tokens.Parse(r.Token)
+	token, err := d.cfg.parseToken(ctx, r.Token)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,12 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	g, err := parseJoinGuard(r.Guard)
+	g, err := d.cfg.parseJoinGuard(ctx, r.Guard)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	// Only the grant names the role. The TPM is tried first, so that its failure uses no token.
+	workerKey, err := d.cfg.newWorkerKey(ctx)
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
@@ -87,7 +92,7 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 	if err != nil {
 		return nil, err
 	}
-	if err := d.enter(grant, key, g); err != nil {
+	if err := d.enter(grant, key, g, workerKey); err != nil {
 		return nil, withdraw(ctx, d.logger, r.Addresses, token, request, grant.NodeId, warden.Wrap(op, err))
 	}
 	if grant.Role == api.Role_ROLE_MANAGER {
@@ -166,8 +171,8 @@ func (d *Daemon) askReady(ctx context.Context, r *api.LocalJoinRequest, token to
 }
 
 // enter stores the identity from the grant and starts the node. If it fails, it wipes everything
-// that it wrote, except the pin.
-func (d *Daemon) enter(grant *api.JoinGrant, key crypto.Signer, g *joinGuard) (err error) {
+// that it wrote, except the pin. A worker's key file is sealed to workerKey, unless that is nil.
+func (d *Daemon) enter(grant *api.JoinGrant, key crypto.Signer, g *joinGuard, workerKey *autolock.HostKey) (err error) {
 	id := autolock.Identity{ClusterID: grant.ClusterId, NodeID: grant.NodeId, Role: grant.Role.Word(), Chain: grant.Chain, Guarded: g != nil}
 	if id.Key, err = keyBytes(key); err != nil {
 		return err
@@ -183,7 +188,10 @@ func (d *Daemon) enter(grant *api.JoinGrant, key crypto.Signer, g *joinGuard) (e
 			d.logger.Error("failed to clean up after a failed join", "error", werr)
 		}
 	}()
-	if err := d.guard.store(g, grant); err != nil {
+	if id.Role == ca.RoleWorker {
+		id.HostKey = workerKey
+	}
+	if err := d.guard.store(g, grant, &id); err != nil {
 		return err
 	}
 	var recipient *autolock.Recipient

@@ -9,7 +9,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/autolock"
 	"warden/executor"
 	"warden/manager"
 )
@@ -32,6 +31,9 @@ func (d *Daemon) leave(ctx context.Context, r *api.LeaveRequest) (*api.LeaveRepl
 		return d.guard.settle(true, &api.LeaveReply{})
 	case i == nil && kf == nil:
 		return nil, warden.Errorf(warden.CodeUninitialized, op, "this node belongs to no cluster")
+	case now.lockedWorker() != nil && !r.Force:
+		return nil, warden.Hint(workerIsLocked(op), "`wardenctl status` says why. If the TPM is lost for good, use --force, "+
+			"which stops this node's tasks and deletes its keys, but keeps its volumes")
 	case kf != nil && !r.Force:
 		return nil, warden.Hint(warden.Errorf(warden.CodeLocked, op, "this manager is locked, and leaving deletes its copy of the cluster's state"),
 			"unlock it first with `wardenctl swarm unlock`, or use --force if you do not need its state")
@@ -57,20 +59,21 @@ func (d *Daemon) leave(ctx context.Context, r *api.LeaveRequest) (*api.LeaveRepl
 			return nil, warden.Wrap(op, err)
 		}
 	}
-	reply := &api.LeaveReply{Warnings: afterLeaving(i, kf, m, told)}
+	self := d.report.info()
+	reply := &api.LeaveReply{Warnings: afterLeaving(self.GetNodeId(), kf != nil && now.lockedWorker() == nil, m, told)}
 	if a != nil {
 		reply.Warnings = append(reply.Warnings, a.LostLogs()...)
 	} else if d.dir.has(forwardedFile) {
 		reply.Warnings = append(reply.Warnings, "the receivers of logs may lack the last lines of this node's tasks, "+
-			"and their logs are deleted. A locked manager forwards nothing")
+			"and their logs are deleted. A locked node forwards nothing")
 	}
-	if i != nil {
-		id, _ := i.now()
-		reply.Warnings = append(reply.Warnings, d.volumesLeft(id.ClusterID)...)
-	}
+	reply.Warnings = append(reply.Warnings, d.volumesLeft(self.GetClusterId())...)
 	d.halt()
 	d.network.end(true)
 	d.node.set(func(s *snapshot) { s.state, s.message, s.identity, s.locked = StateUninitialized, "", nil, nil })
+	if kf != nil && kf.Guarded { // A locked guarded node has no client of its network.
+		d.network.removeOrphaned(d.ctx)
+	}
 	d.unlocker.shares.forget()
 	d.forgetListen()
 	if err := d.dir.wipe(d.cfg.Executor); err != nil {
@@ -81,18 +84,17 @@ func (d *Daemon) leave(ctx context.Context, r *api.LeaveRequest) (*api.LeaveRepl
 }
 
 // afterLeaving returns warnings that tell the operator what remains to be done after this node has
-// left. i is set if the node is unlocked, kf if it is locked, and m if it runs a manager. told
-// reports whether the leader knows that the node has left.
-func afterLeaving(i *identity, kf *autolock.KeyFile, m *manager.Manager, told bool) []string {
+// left. m is set if the node runs a manager. told reports whether the leader knows that the node has
+// left.
+func afterLeaving(nodeID string, isLockedManager bool, m *manager.Manager, told bool) []string {
 	if m != nil && len(m.Managers().GetManagers()) == 1 {
 		return []string{"this was the only manager, so the cluster no longer exists: run `wardenctl swarm leave` on each of its workers, " +
 			"which stops their tasks and deletes their keys"}
 	}
-	if m != nil || kf != nil {
+	if m != nil || isLockedManager {
 		return []string{"the cluster still counts this manager: remove it for good with `wardenctl node rm --force` on another manager"}
 	}
-	id, _ := i.now()
-	remove := "remove its record for good with `wardenctl node rm " + id.NodeID + "` on a manager"
+	remove := "remove its record for good with `wardenctl node rm " + nodeID + "` on a manager"
 	if told {
 		return []string{"the cluster still lists this node with the status down: " + remove}
 	}

@@ -220,7 +220,7 @@ func (o *offline) failures() (unread, unsaved string) {
 	return o.unread, o.unsaved
 }
 
-// guardTasks ends the tasks of a locked manager when the offline limit runs out. It runs an agent
+// guardTasks ends the tasks of a locked node when the offline limit runs out. It runs an agent
 // only at that moment. Until then, the tasks only get the Workload API, which needs no key.
 func (d *Daemon) guardTasks(kf *autolock.KeyFile) {
 	offline := d.openOffline()
@@ -230,7 +230,7 @@ func (d *Daemon) guardTasks(kf *autolock.KeyFile) {
 		WorkloadAPI: workloadapi.New(d.logger.With("part", "workload-api")),
 		// The agent only wipes the view of the zone, so the zone does not matter.
 		ReadAPI: d.newReadAPI(kf.NodeID, kf.ClusterID), Zone: func() string { return "" },
-		// A locked manager has no key to dial with.
+		// A locked node has no key to dial with.
 		Dial: func(ctx context.Context, _ string) (net.Conn, string, error) {
 			<-ctx.Done()
 			return nil, "", ctx.Err()
@@ -239,7 +239,7 @@ func (d *Daemon) guardTasks(kf *autolock.KeyFile) {
 	stop := background(context.Background(), func(ctx context.Context) {
 		stopServing := background(ctx, func(before context.Context) {
 			if err := a.ServeIdentities(before); err != nil && before.Err() == nil {
-				d.logger.Warn("failed to serve the Workload API while this manager is locked", "error", err)
+				d.logger.Warn("failed to serve the Workload API while this node is locked", "error", err)
 			}
 		})
 		cut := offline.Await(ctx, nil)
@@ -247,7 +247,7 @@ func (d *Daemon) guardTasks(kf *autolock.KeyFile) {
 			return
 		}
 		if err := a.Run(ctx); err != nil && ctx.Err() == nil {
-			d.logger.Error("failed to end the tasks of this locked manager", "error", err)
+			d.logger.Error("failed to end the tasks of this locked node", "error", err)
 		}
 	})
 	d.stop = func() { stop(); offline.save() }

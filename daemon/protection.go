@@ -45,17 +45,24 @@ func (rep *reporter) hostNotes() []string {
 		notes = append(notes, agent.OneLine(err.Error()+"; "+warden.HintOf(err)))
 	}
 	notes = append(notes, upgradeNotes()...)
-	_, m, _ := rep.node.parts()
+	i, m, _ := rep.node.parts()
+	notes = append(notes, rep.seal.notes(i)...)
 	if m == nil || !m.Ready() {
 		return notes
 	}
-	c, hasProgram := m.Store().View().Cluster(), rep.cfg.UnlockProgram != ""
+	c, hasProgram := m.Store().View().Cluster(), rep.cfg.unlocksWith() != ""
 	if c.GetAutolock() {
 		notes = append(notes, needrestartNotes()...)
 	}
 	switch warning, _ := rep.unlocker.program.get(); {
 	case c.GetAutoUnlock() && !hasProgram:
-		notes = append(notes, "stays locked after a restart, because its daemon runs without --unlock-program")
+		notes = append(notes, "stays locked after a restart, because its daemon runs without --unlock-program or --seal tpm")
+	case rep.cfg.Seal == SealTPM && !c.GetAutolock():
+		notes = append(notes, "its keys are not sealed, because a manager uses its TPM only after "+
+			"`wardenctl swarm update --autolock=true --auto-unlock allow`")
+	case rep.cfg.unlocksWith() == withTPM && !c.GetAutoUnlock():
+		notes = append(notes, "its TPM is not used until you run `wardenctl swarm update --auto-unlock allow`, "+
+			"after which a thief of the whole host can unlock the manager")
 	case c.GetAutolock() && !c.GetAutoUnlock() && hasProgram:
 		notes = append(notes, "its unlock program is not used until you run `wardenctl swarm update --auto-unlock allow`, "+
 			"after which whoever can run that program can unlock the manager")

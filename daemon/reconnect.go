@@ -38,6 +38,8 @@ func (f *finder) reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.R
 	now := f.node.now()
 	i, kf, m := now.identity, now.locked, now.manager
 	switch {
+	case now.lockedWorker() != nil:
+		return nil, workerIsLocked(op)
 	case kf != nil:
 		return nil, warden.Hint(warden.Errorf(warden.CodeLocked, op, "this manager is locked"), "unlock it first with `wardenctl swarm unlock`")
 	case i == nil:

@@ -26,6 +26,7 @@ type reporter struct {
 	finder   *finder
 	ports    *ports
 	unlocker *unlocker
+	seal     *hostSeal
 	autoJoin *autoJoiner
 
 	disks    disks
@@ -79,6 +80,9 @@ func (rep *reporter) info() *api.InfoReply {
 		r.Discovery = rep.cfg.Discovery.String()
 	}
 	switch {
+	case now.lockedWorker() != nil:
+		r.ClusterId, r.NodeId, r.Role = now.locked.ClusterID, now.locked.NodeID, api.Role_ROLE_WORKER
+		r.Message = "its keys are sealed to its TPM. It keeps its running tasks, but starts none"
 	case now.locked != nil:
 		r.ClusterId, r.NodeId, r.UnlockKeyId, r.Role = now.locked.ClusterID, now.locked.NodeID, now.locked.KeyID, api.Role_ROLE_MANAGER
 		r.UnlockInbox, r.UnlockRecipient = now.inbox.Public(), now.locked.Recipient()[:]
@@ -140,7 +144,7 @@ func (rep *reporter) describe() *api.NodeDescription {
 		Executor: rep.cfg.Executor.Name(), SecretMounts: rep.cfg.Executor.SecretMounts(),
 		Advertise: rep.addresses.reported(i), ApplyVersion: warden.ApplyVersion, Abilities: abilities, ShortDisks: short,
 		ManagerPorts: portsOf(rep.ports.managerAddresses()), KernelVersion: kernelVersion(), EngineVolumes: engineVolumes,
-		DroppedProtections: rep.droppedProtections(),
+		DroppedProtections: rep.droppedProtections(), Seal: rep.seal.describe(i),
 	}
 }
 

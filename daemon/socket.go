@@ -188,10 +188,10 @@ func (l *localAPI) controlFor(ctx context.Context) (api.ControlServer, error) {
 	switch {
 	case now.manager != nil:
 		return now.manager.Control().As(actor), nil
-	case now.state == StateLocked:
+	case now.state == StateLocked && now.lockedWorker() == nil:
 		return nil, warden.Hint(warden.Errorf(warden.CodeLocked, op,
 			"it is locked and needs the unlock key whose ID is %s", now.locked.KeyID), "run `wardenctl swarm unlock`")
-	case now.identity != nil:
+	case now.identity != nil || now.state == StateLocked:
 		return nil, warden.Hint(warden.Errorf(warden.CodeNotManager, op, "this node is a worker"), "run the command on a manager")
 	}
 	return nil, warden.Hint(warden.Errorf(warden.CodeUninitialized, op, "this node belongs to no cluster"),

@@ -6,6 +6,7 @@ import (
 	"warden"
 	"warden/agent"
 	"warden/autolock"
+	"warden/ca"
 	"warden/guard/ledger"
 	"warden/internal/courier"
 	"warden/manager"
@@ -29,6 +30,20 @@ type snapshot struct {
 	manager  *manager.Manager
 	lockLoop *lockLoop // set while manager is set
 	agent    *agent.Agent
+}
+
+// lockedWorker returns the key file of a sealed worker that its TPM has not opened yet, or nil.
+func (s snapshot) lockedWorker() *autolock.KeyFile {
+	if s.locked != nil && s.locked.Role == ca.RoleWorker {
+		return s.locked
+	}
+	return nil
+}
+
+// workerIsLocked is the error of a call that a locked worker cannot answer.
+func workerIsLocked(op string) error {
+	return warden.Hint(warden.Errorf(warden.CodeLocked, op, "this worker is locked, because its TPM has not opened its keys"),
+		"`wardenctl status` says why")
 }
 
 // nodeState holds the current snapshot. Anybody may read it, but only the holder of Daemon.op

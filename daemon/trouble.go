@@ -18,12 +18,16 @@ import (
 // troubles returns the problems that keep this node from working, as far as the node can detect
 // them. Each error has a hint. Causes are listed before their effects.
 func (rep *reporter) troubles() []error {
-	if kf := rep.node.now().locked; kf != nil {
-		if err := rep.unlocker.whyStillLocked(kf); err != nil {
+	now := rep.node.now()
+	if now.locked != nil {
+		err := rep.seal.last.get()
+		if now.lockedWorker() == nil {
+			err = rep.unlocker.whyStillLocked(now.locked)
+		}
+		if err != nil {
 			return []error{err}
 		}
 	}
-	now := rep.node.now()
 	i, m, a, loop := now.identity, now.manager, now.agent, now.lockLoop
 	if i == nil || a == nil {
 		if err := rep.autoJoin.last.get(); err != nil && rep.autoJoin.allowed() {
@@ -71,8 +75,8 @@ func (rep *reporter) troubles() []error {
 	if disk == nil && m == nil {
 		disk = rep.shortDisk()
 	}
-	all := append([]error{cannotWrite, port, pending, connection, search, expired, disk, lock, docker, charter, rep.finder.registered.get()},
-		rep.dir.auditTroubles(m)...)
+	all := append([]error{cannotWrite, port, pending, connection, search, expired, disk, lock, docker, charter, rep.finder.registered.get(),
+		rep.seal.last.get()}, rep.dir.auditTroubles(m)...)
 	return slices.DeleteFunc(all, func(err error) bool { return err == nil })
 }
 

@@ -50,6 +50,8 @@ func (u *unlocker) unlock(actor *api.Actor, r *api.UnlockRequest) (*api.UnlockRe
 		return nil, warden.Errorf(warden.CodeUninitialized, op, "this node belongs to no cluster")
 	}
 	switch {
+	case now.lockedWorker() != nil:
+		return nil, workerIsLocked(op)
 	case r.ForgetShares:
 		return u.forgetShares(actor, kf), nil
 	case len(r.SealedShare) > 0:

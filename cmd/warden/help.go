@@ -19,7 +19,7 @@ var groupsOfHelp = helptext.Layout{
 			This node: state-dir advertise listen as
 			Splitting keys: shares threshold share-to share-dir`,
 		"warden run": `
-			This node: state-dir socket hostname engine-label
+			This node: state-dir socket hostname engine-label seal tpm2-device
 			Managers: listen advertise unlock-program crl
 			Joining: discovery join-token-file guard guard-key
 			Tasks: executor registry-mirror generic-resource

@@ -18,6 +18,7 @@ import (
 	"warden/image"
 	"warden/internal/collector"
 	"warden/internal/durable"
+	"warden/internal/keys/tpm"
 	"warden/internal/running/protection"
 	"warden/internal/typed"
 	"warden/internal/typedflag"
@@ -29,7 +30,7 @@ import (
 // WARDEN_STATE_DIR for --state-dir.
 type options struct {
 	stateDir, listen, advertise, socket, executor, hostname, metrics, crl, logLevel, logFormat string
-	unlockProgram, logTLSDir                                                                   string
+	unlockProgram, seal, tpmDevice, logTLSDir                                                  string
 	engineLabels, generic, mirrors                                                             []string
 	docker                                                                                     dockerOptions
 	discovery                                                                                  discoveryOptions
@@ -85,6 +86,8 @@ the socket of a Docker Engine on this machine (unix:///path). HTTPS_PROXY and NO
 	f.StringVar(&o.logTLSDir, "log-tls-dir", settingsDir+"/log-tls",
 		"folder that may have a subfolder HOST:PORT for each syslog server, with ca.pem, and with cert.pem and key.pem for this node")
 	f.StringVar(&o.unlockProgram, "unlock-program", "", "absolute path of a program with which this manager unlocks itself if the cluster allows that, such as /usr/lib/warden/unlock-tpm2 (default: none)")
+	f.StringVar(&o.seal, "seal", "", "tpm seals a worker's keys to this host's TPM, and lets a manager unlock itself with it if the cluster allows that; off stores a worker's keys in clear (default: leave the key file as it is)")
+	f.StringVar(&o.tpmDevice, "tpm2-device", tpm.DefaultDevice, "TPM for --seal, and for tokens and zone keys from \"wardenctl seal\"")
 	f.StringVar(&o.metrics, "metrics", "", "address[:port] that serves metrics for Prometheus; a port alone means loopback (default: off)")
 	f.StringVar(&o.crl, "crl", "", "address[:port] where a manager serves revocation lists for programs outside the cluster, as /issuing.crl, /root.crl and /company.crl; a port alone means loopback (default: off)")
 	f.StringVar(&o.logLevel, "log-level", "info", "lowest level to log: debug, info, warn or error")
@@ -143,6 +146,11 @@ func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 	if cfg.UnlockProgram = o.unlockProgram; o.unlockProgram != "" && (!filepath.IsAbs(o.unlockProgram) || !utf8.ValidString(o.unlockProgram)) {
 		return cfg, usage("reading --unlock-program", "%q is not an absolute path", o.unlockProgram)
 	}
+	seal, err := parseSeal(o.seal)
+	if err != nil {
+		return cfg, err
+	}
+	cfg.Seal, cfg.TPMDevice = seal, o.tpmDevice
 	if len(o.engineLabels) > warden.LabelsMax {
 		return cfg, usage("reading --engine-label", "at most %d labels are allowed", warden.LabelsMax)
 	}

@@ -290,6 +290,14 @@ func RemoveAll(path string) error {
 	return nil
 }
 
+// RemoveFile removes a file that WriteFile wrote, with the temporary files that a crash left of it.
+func RemoveFile(path string) error {
+	if err := sweep(filepath.Dir(path), tempPrefix(path)); err != nil {
+		return fail("removing "+path, err)
+	}
+	return RemoveAll(path)
+}
+
 // fail adds a code to a file system error. An error that already has a code keeps it.
 func fail(op string, err error) error {
 	if _, ok := errors.AsType[*warden.Error](err); ok {
