@@ -39,6 +39,7 @@ func TestEveryCommandHasHelpWithExamplesThatExist(t *testing.T) {
 				continue
 			}
 			typed, _, _ = strings.Cut(strings.TrimSpace(typed), ")")
+			typed, _, _ = strings.Cut(typed, " | ")
 			found, rest, err := root.Find(strings.Fields(typed))
 			if err != nil || found == root {
 				t.Errorf("%s: example %q is of no command: %v", path, line, err)

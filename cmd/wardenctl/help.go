@@ -9,7 +9,7 @@ var groupsOfHelp = helptext.Layout{
 		"wardenctl": `
 			See what happens: status dashboard events audit
 			Run applications: stack service task secret config network volume image registry
-			Operate the cluster: swarm node zone backup identity
+			Operate the cluster: swarm node zone backup identity seal
 			Manage access: login whoami context operator oidc
 			Tools: docker completion version`,
 		"wardenctl node": `

@@ -41,6 +41,7 @@ var nouns = map[string]func(*cli.Run) *cobra.Command{
 	"oidc":       access.OIDCCommand,
 	"operator":   access.OperatorCommand,
 	"registry":   secrets.RegistryCommand,
+	"seal":       cluster.SealCommand,
 	"secret":     secrets.Command,
 	"service":    services.Command,
 	"stack":      stacks.Command,

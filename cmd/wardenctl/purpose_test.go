@@ -139,7 +139,7 @@ var namingNothing = map[string]string{
 		"identity company rm, swarm export, swarm apply",
 	"they act on one host at its socket": "swarm init, swarm join, swarm leave, swarm reconnect, swarm unlock, swarm guard, dial-stdio",
 	"they work with the user's own files and keys": "login, node report, context ls, context use, context show, context rm, context export, " +
-		"context import, context update, backup key, backup verify, stack config, version, help, man, completion bash, " +
+		"context import, context update, backup key, backup verify, seal, stack config, version, help, man, completion bash, " +
 		"completion fish, completion powershell, completion zsh",
 	"they need the zone's charter in the user's folder, and then call the manager as `zone pull` does": "zone guard, zone charter, " +
 		"zone sign, zone push, zone verify, zone tidy, zone rotate-key",

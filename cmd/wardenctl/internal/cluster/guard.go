@@ -5,9 +5,12 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"text/tabwriter"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -18,6 +21,7 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
 	"warden/guard"
+	"warden/internal/keys/tpm"
 )
 
 func guardCommand(c *cli.Run) *cobra.Command {
@@ -30,7 +34,7 @@ func guardCommand(c *cli.Run) *cobra.Command {
 With PIN, the node accepts only a chain that contains this pin. If its own chain lacks the pin, the node starts no task until a manager has sent
 such a chain. Take the pin from a signer, never from a manager.
 
---key replaces the node's zone keys by those in FILE. Neither change needs a restart.`,
+--key replaces the node's zone keys by those in FILE, which may be the output of "wardenctl seal". Neither change needs a restart.`,
 		Example: `  wardenctl swarm guard
   wardenctl --host ssh://w1.example swarm guard "$(wardenctl zone charter -q pci)"
   wardenctl --host ssh://w1.example swarm guard --key pci.key`,
@@ -76,6 +80,10 @@ func swarmGuard(ctx context.Context, c *cli.Run, d *cli.Daemon, args []string, k
 		if err := checkHostZone(g, request.Keys); err != nil {
 			return err
 		}
+		if err := opensBoxes(ctx, d, request.Keys); err != nil {
+			return err
+		}
+		request.KeyFile = clearKeyFile(d, keyFile, request.Keys)
 	}
 	if request.Pin != nil || request.Keys != nil {
 		if g, err = d.Local.SetGuard(ctx, request); err != nil {
@@ -106,17 +114,21 @@ func swarmGuard(ctx context.Context, c *cli.Run, d *cli.Daemon, args []string, k
 
 const onlyFreshHosts = "only a fresh host can become guarded, with `wardenctl swarm join --guard PIN --guard-key FILE`"
 
-// readKeysForHost returns the keys of a zone key file in the form that a daemon takes. The caller
-// clears the result.
+// readKeysForHost returns the keys of a zone key file in the form that a daemon takes, or a text
+// with boxes. The caller clears the result.
 func readKeysForHost(c *cli.Run, path string) ([]byte, error) {
 	const op = "reading the zone key"
 	if guard.QuotesKey(path) {
 		return nil, warden.Hint(warden.Errorf(warden.CodeUsage, op, "the value is a key, not the name of a file"),
 			"name the file, or \"-\" for standard input")
 	}
-	data, err := c.ReadInput(op, path, guard.KeyFileMax)
+	data, err := readBoxesOr(c, op, path, guard.KeyFileMax)
 	if err != nil {
 		return nil, err
+	}
+	// A clear key beside the boxes would be sent without a check of the host's zone.
+	if tpm.Find(data) != nil && !guard.QuotesKey(string(data)) {
+		return data, nil
 	}
 	defer clear(data)
 	keys, err := guard.ParseKeys(data)
@@ -124,6 +136,20 @@ func readKeysForHost(c *cli.Run, path string) ([]byte, error) {
 		return nil, warden.Wrap(op+" from "+path, err)
 	}
 	return keys.Encode(), nil
+}
+
+// clearKeyFile returns the real path of a file that has the keys in clear on the daemon's host, or
+// "". The daemon reports that file for as long as it exists.
+func clearKeyFile(d *cli.Daemon, path string, keys []byte) string {
+	if !d.To.OnThisHost || path == "-" || tpm.Find(keys) != nil {
+		return ""
+	}
+	path, _ = filepath.Abs(path)
+	path, _ = filepath.EvalSymlinks(path) // Such a link as /dev/stdin means another file to the daemon.
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || !utf8.ValidString(path) {
+		return ""
+	}
+	return path
 }
 
 // joinGuardFlags holds the flags with which `swarm join` makes a host guarded.
@@ -177,8 +203,11 @@ func mayGetGuard(ctx context.Context, d *cli.Daemon, settings *api.GuardSettings
 }
 
 // checkHostZone keeps the keys of one zone from a host of another zone. The host would refuse them,
-// but only after it has seen them. Pure.
+// but only after it has seen them. Only the host can look into a box. Pure.
 func checkHostZone(host *api.HostGuard, file []byte) error {
+	if tpm.Find(file) != nil {
+		return nil
+	}
 	keys, err := guard.ParseKeys(file)
 	if err != nil || keys.Zone() == host.GetZone() {
 		return err

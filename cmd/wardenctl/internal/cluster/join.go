@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"strings"
 	"unicode/utf8"
@@ -13,6 +14,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerspec"
+	"warden/internal/keys/tpm"
 	"warden/internal/placing/rootless"
 )
 
@@ -30,7 +32,7 @@ The token decides the node's role and zone. The node joins only a cluster with t
 is never sent over the network. On a node that waits for approval, a token of its role and zone gives that approval.
 
 Other users of this host can read command lines. --token-file reads the token from a file instead, or from standard input if FILE is "-"; a
-terminal does not show it.
+terminal does not show it. The token and the zone key may be the output of "wardenctl seal", which the daemon opens with its TPM.
 
 ADDR is the HOST[:PORT] of a manager, or a URL of discovery.
 
@@ -51,13 +53,15 @@ stays guarded until "wardenctl swarm leave --unguard", even if the join fails. A
 			}
 			defer clear(settings.GetKeys())
 			if fromFile != "" {
-				text, err := c.ReadText(cmd.Context(), "join token", fromFile, warden.TokenTextMax)
+				text, err := readToken(cmd.Context(), c, fromFile)
 				if err != nil {
 					return err
 				}
 				token = string(text)
 			}
-			token = string(ui.PlainText([]byte(token)))
+			if tpm.Find([]byte(token)) == nil {
+				token = string(ui.PlainText([]byte(token)))
+			}
 			switch {
 			case token == "":
 				return opt.Usage(cmd, "the join token is empty")
@@ -75,6 +79,10 @@ stays guarded until "wardenctl swarm leave --unguard", even if the join fails. A
 			return c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 				if settings != nil {
 					c.WillSendKey(d, "the zone key")
+					settings.KeyFile = clearKeyFile(d, guarded.keyFile, settings.Keys)
+				}
+				if err := opensBoxes(ctx, d, []byte(token), settings.GetKeys()); err != nil {
+					return warden.Wrap("joining", err)
 				}
 				if err := knowsListen(ctx, d, request.Listen); err != nil {
 					return err
@@ -118,6 +126,22 @@ stays guarded until "wardenctl swarm leave --unguard", even if the join fails. A
 	cmd.MarkFlagsOneRequired("token", "token-file")
 	cmd.MarkFlagsMutuallyExclusive("token", "token-file")
 	return cmd
+}
+
+// readToken returns a join token, or a text with boxes.
+func readToken(ctx context.Context, c *cli.Run, path string) (raw []byte, err error) {
+	const what = "join token"
+	if path == "-" && c.Terminal() != nil {
+		raw, err = c.Terminal().Ask(ctx, what, tpm.FileMax)
+	} else {
+		raw, err = readBoxesOr(c, "reading the "+what, path, ui.TextSlack*warden.TokenTextMax)
+	}
+	if err != nil || tpm.Find(raw) != nil {
+		return raw, err
+	}
+	defer clear(raw)
+	input := ui.Console{Stdin: bytes.NewReader(raw)}
+	return input.ReadText(ctx, what, "-", warden.TokenTextMax)
 }
 
 func leaveCommand(c *cli.Run) *cobra.Command {
