@@ -21,6 +21,8 @@ var effectOfEmpty = map[string]string{
 	"crl":             "no revocation lists are served",
 	"unlock-program":  "this manager does not unlock itself",
 	"join-token-file": "this node does not join by itself",
+	"seal":            "a sealed worker stays sealed, and any other node does not use its TPM",
+	"tpm2-device":     "it names no TPM",
 }
 
 // warnOfEmpty warns of each empty flag among args, and of each empty variable that cmd reads in

@@ -1,16 +1,13 @@
 package main
 
 import (
-	"context"
 	"path/filepath"
 
 	"github.com/spf13/pflag"
 
 	"warden"
-	"warden/api"
 	"warden/daemon"
 	"warden/guard"
-	"warden/internal/textfile"
 )
 
 // guardOptions holds the flags with which a host joins a guarded zone.
@@ -40,17 +37,4 @@ func (o guardOptions) configure(f *pflag.FlagSet, cfg *daemon.Config) (err error
 	}
 	cfg.GuardKeyFile, err = filepath.Abs(o.keyFile)
 	return warden.Recode(warden.CodeUsage, op, err)
-}
-
-// read returns the pin and the zone keys for a join. The caller clears the keys.
-func (o guardOptions) read(ctx context.Context) (*api.GuardSettings, error) {
-	pin, err := guard.ParsePin(o.pin)
-	if err != nil {
-		return nil, warden.Wrap("reading --guard", err)
-	}
-	text, err := textfile.Read(ctx, o.keyFile, guard.KeyFileMax)
-	if err == nil {
-		_, err = guard.ParseKeys(text)
-	}
-	return &api.GuardSettings{Pin: pin.Bytes(), Keys: text}, warden.Wrap("reading --guard-key", err)
 }

@@ -7,7 +7,7 @@ import "warden/internal/helptext"
 var groupsOfHelp = helptext.Layout{
 	Commands: map[string]string{
 		"warden": `
-			Run a node: setup run dev
+			Run a node: setup run dev tpm-key
 			Maintain this host: convert stop-tasks disconnect release-port forget-engine
 			Recover a cluster: recover restore backup
 			Tools: completion version`,

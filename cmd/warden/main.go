@@ -101,7 +101,7 @@ func newRoot(args []string, stdout, stderr io.Writer) *cobra.Command {
 	})
 	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) { warnOfEmpty(cmd, args) }
 	root.AddCommand(runCommand(), devCommand(), devChildCommand(), backupCommand(), recoverCommand(), restoreCommand(), disconnectCommand(),
-		setupCommand(), convertCommand(), stopTasksCommand(), forgetEngineCommand(), releasePortCommand(),
+		setupCommand(), convertCommand(), stopTasksCommand(), forgetEngineCommand(), releasePortCommand(), tpmKeyCommand(),
 		manpage.Command("warden", version), &cobra.Command{
 			Use: "version", Short: "Print the version", Example: "  warden version", Args: cobra.NoArgs,
 			Run: func(cmd *cobra.Command, _ []string) {

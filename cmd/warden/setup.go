@@ -39,9 +39,16 @@ Standard input takes the output of "wardenctl swarm join-token". A bare token al
 discovery. A token typed at a terminal stays hidden.
 
 You can repeat the command. A host that has joined needs no token, and a manager that has joined is never restarted. Unless the host
-differs from your arguments, the last line is "This host is set up." or "Nothing changed."`,
+differs from your arguments, the last line is "This host is set up." or "Nothing changed."
+
+# TPM
+With --seal tpm, a worker seals its keys to its TPM, so that a copy of its disk is no node. A manager uses the TPM to unlock itself, if
+the cluster allows that. The command tries the TPM before it changes anything. --seal off stores a worker's keys in clear again.
+
+The token and the zone key may be the output of "wardenctl seal", with or without --seal.`,
 		Example: `  warden setup --first manager
   wardenctl swarm join-token --uses 1 manager | ssh m2 warden setup manager
+  warden setup --seal tpm --token-file w7.token worker 10.0.0.1
   warden setup --wait 1h --token-file /run/token worker 10.0.0.1`,
 		ValidArgs: []string{ca.RoleManager, roleServer, ca.RoleWorker},
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -61,6 +68,7 @@ differs from your arguments, the last line is "This host is set up." or "Nothing
 	f.DurationVar(&s.wait, "wait", 0, "keep trying for this long, such as 1h, while no manager answers; a refused token fails at once")
 	f.StringVar(&s.guard.pin, "guard", "", "pin of the guarded zone that this worker joins; take it from a signer, never from a manager")
 	f.StringVar(&s.guard.keyFile, "guard-key", "", "file with the zone key for --guard")
+	f.StringVar(&s.seal, "seal", "", "whether this node seals its keys to its TPM: tpm or off (default: no change)")
 	return cmd
 }
 
@@ -68,7 +76,7 @@ differs from your arguments, the last line is "This host is set up." or "Nothing
 type setup struct {
 	conversion
 	role, tokenFile string
-	hostname        string
+	hostname, seal  string
 	first           bool
 	wait            time.Duration // counts from began
 	began           time.Time
@@ -82,6 +90,9 @@ type setup struct {
 	joined  string // the zone that the host has joined in this run
 	changed bool
 	differs bool // the host is not as the command line asks
+
+	tpmFails bool   // for a member, which goes on nevertheless
+	tpmGroup string // the group that the account must join to use the TPM, or ""
 }
 
 // nodeRole returns the role that the cluster knows the host by.
@@ -115,8 +126,8 @@ func (s *setup) run(ctx context.Context) error {
 	s.dir = cmp.Or(s.settings["WARDEN_STATE_DIR"], warden.DefaultStateDir)
 	for _, step := range []func(context.Context) error{
 		// These steps change nothing.
-		s.readHost, s.readTicket, s.checkMember, s.checkHostname, s.prepareJoin,
-		s.writeSettings, s.makeBackupFolder, s.enableUnit, s.dropRoot, s.startDaemon,
+		s.readHost, s.readTicket, s.checkMember, s.checkHostname, s.checkSeal, s.prepareJoin,
+		s.writeSettings, s.makeBackupFolder, s.grantTPM, s.enableUnit, s.dropRoot, s.startDaemon, s.checkDaemonSeals,
 	} {
 		if err := cmp.Or(step(ctx), ctx.Err()); err != nil {
 			return err
@@ -125,11 +136,13 @@ func (s *setup) run(ctx context.Context) error {
 	var err error
 	switch {
 	case s.member != nil:
+		s.awaitSeal(ctx)
 		err = s.reportMember(ctx)
 	case !s.first:
 		err = s.patiently(ctx, func() error { return s.join(ctx) })
 	}
 	if err == nil {
+		s.reportSeal()
 		err = s.compareAddress(ctx)
 	}
 	s.adviseFirewall(ctx) // A closed port may be the reason for err.
@@ -174,6 +187,7 @@ func (s *setup) join(ctx context.Context) error {
 		for _, text := range reply.GetWarnings() {
 			s.warn(text)
 		}
+		s.awaitSeal(ctx)
 		return nil
 	})
 }
@@ -182,6 +196,8 @@ func (s *setup) join(ctx context.Context) error {
 func (s *setup) reportMember(ctx context.Context) error {
 	s.say("This host is already node %s of cluster %s.", plain(s.member.NodeID), plain(s.member.ClusterID))
 	switch state := s.daemon.GetState(); {
+	case state == daemon.StateLocked && s.role == ca.RoleWorker:
+		s.warn("this worker is locked, because its TPM has not opened its keys: see `wardenctl status`")
 	case state == daemon.StateLocked:
 		s.warn("this manager is locked. Unless it unlocks itself, run: wardenctl swarm unlock")
 	case state != daemon.StateRunning:

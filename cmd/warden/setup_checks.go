@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"io"
@@ -22,13 +23,14 @@ import (
 	"warden/daemon"
 	"warden/discovery"
 	"warden/guard"
+	"warden/internal/keys/tpm"
 	"warden/internal/pasted"
 	"warden/internal/prompt"
 	"warden/internal/state/hostname"
 	"warden/internal/textfile"
 )
 
-func (s *setup) readArguments(args []string) error {
+func (s *setup) readArguments(args []string) (err error) {
 	usage := func(why string) error {
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "%s", why), "see `warden setup --help`")
 	}
@@ -48,6 +50,8 @@ func (s *setup) readArguments(args []string) error {
 		return usage("--wait is negative")
 	case given("hostname") && hostname.Check(s.hostname) != nil:
 		return usage("reading --hostname: " + hostname.Check(s.hostname).Error())
+	case given("seal") && strings.TrimSpace(s.seal) == "":
+		return usage("--seal needs tpm or off")
 	case s.tokenFile == "":
 		return usage("--token-file is empty")
 	case guarded && (s.guard.pin == "" || s.guard.keyFile == "" || s.guard.keyFile == "-"):
@@ -56,7 +60,8 @@ func (s *setup) readArguments(args []string) error {
 		return usage("only a worker can join a guarded zone")
 	}
 	s.role, s.request.Addresses = args[0], args[1:]
-	return nil
+	s.seal, err = parseSeal(s.seal)
+	return err
 }
 
 // readHost finds out whether the host is a member, even if its daemon is stopped or locked.
@@ -94,7 +99,7 @@ func (s *setup) readTicket(ctx context.Context) (err error) {
 	switch terminal := prompt.On(s.cmd.InOrStdin(), s.cmd.ErrOrStderr()); {
 	case s.first:
 	case s.tokenFile != "-":
-		if text, err = textfile.Read(ctx, s.tokenFile, pasted.Max); s.member != nil && warden.CodeOf(err) == warden.CodeNotFound {
+		if text, err = readBoxesOr(ctx, s.tokenFile, pasted.Max); s.member != nil && warden.CodeOf(err) == warden.CodeNotFound {
 			return nil
 		}
 	case terminal == nil:
@@ -103,10 +108,39 @@ func (s *setup) readTicket(ctx context.Context) (err error) {
 		text, err = terminal.AskLines(ctx, "join token", pasted.Max)
 	}
 	defer clear(text)
+	if err != nil {
+		return err
+	}
+	content, err := s.unbox(ctx, "join token", text)
+	defer clear(content)
 	if err == nil {
-		s.ticket, err = hostsetup.ParseTicket(text)
+		s.ticket, err = hostsetup.ParseTicket(content)
 	}
 	return err
+}
+
+// readGuard returns the pin and the zone keys of the command line. The caller clears the keys.
+func (s *setup) readGuard(ctx context.Context) (*api.GuardSettings, error) {
+	pin, _ := guard.ParsePin(s.guard.pin) // checkMember has parsed it.
+	settings := &api.GuardSettings{Pin: pin.Bytes()}
+	text, err := readBoxesOr(ctx, s.guard.keyFile, guard.KeyFileMax)
+	if err == nil {
+		settings.Keys, err = s.unbox(ctx, "zone key", text)
+	}
+	if err == nil {
+		_, err = guard.ParseKeys(settings.Keys)
+	}
+	if err != nil || tpm.Find(text) != nil {
+		return settings, warden.Wrap("reading --guard-key", err)
+	}
+	path, _ := filepath.Abs(s.guard.keyFile)
+	path, _ = filepath.EvalSymlinks(path) // Such a link as /dev/stdin means another file to the daemon.
+	settings.KeyFile = strings.ToValidUTF8(path, "?")
+	if cmp.Or(s.seal, sealIn(s.inForce())) == daemon.SealTPM {
+		s.warn(s.guard.keyFile + " has the zone key in clear, and stays on this host. Delete it once the host has joined. " +
+			"A file from `wardenctl seal` keeps the key off the disk")
+	}
+	return settings, nil
 }
 
 // readPipe reads standard input. Under ssh without -t, that is a pipe in which nothing may arrive.
@@ -115,7 +149,7 @@ func (s *setup) readPipe(ctx context.Context) ([]byte, error) {
 	done := make(chan error, 1)
 	go func() { // ends with the input, or with the process
 		var err error
-		text, err = io.ReadAll(io.LimitReader(s.cmd.InOrStdin(), pasted.Max))
+		text, err = io.ReadAll(io.LimitReader(s.cmd.InOrStdin(), tpm.FileMax))
 		done <- err
 	}()
 	for slow := time.After(5 * time.Second); ; {
@@ -242,7 +276,7 @@ func (s *setup) prepareJoin(ctx context.Context) (err error) {
 		s.request.Availability = api.Availability_AVAILABILITY_ACTIVE
 	}
 	if s.guard.pin != "" {
-		s.request.Guard, err = s.guard.read(ctx)
+		s.request.Guard, err = s.readGuard(ctx)
 	}
 	return err
 }

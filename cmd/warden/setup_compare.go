@@ -13,6 +13,7 @@ import (
 	"warden/ca"
 	"warden/cmd/warden/internal/convert"
 	"warden/cmd/warden/internal/hostsetup"
+	"warden/daemon"
 	"warden/guard"
 	"warden/internal/clients/advertised"
 	"warden/internal/shellword"
@@ -84,10 +85,10 @@ func (s *setup) compareGuard(ctx context.Context) {
 		s.differ("this host has the pin "+pin.Short()+", not "+want.Short(),
 			"check with a signer that your pin is the newer one, and run `wardenctl swarm guard "+want.String()+"`")
 	}
-	settings, _ := s.guard.read(ctx) // The admin may delete the file after the join.
+	settings, _ := s.readGuard(ctx) // The admin may delete the file after the join.
 	defer clear(settings.GetKeys())
 	keys, err := guard.ParseKeys(settings.GetKeys())
-	if err != nil {
+	if err != nil || s.daemon.GetState() == daemon.StateLocked { // A locked worker cannot read its zone keys.
 		return
 	}
 	if newest := guard.KeyID(keys.Public()); !slices.Contains(have.GetKeyIds(), newest) {

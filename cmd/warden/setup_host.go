@@ -30,6 +30,7 @@ import (
 type runningDaemon struct {
 	*api.InfoReply
 	variables, flags convert.Settings // nil if /proc does not show them
+	lacksGroup       bool             // its account has joined a group since its start
 }
 
 // askDaemon updates s.daemon. With wait, the daemon has a minute to open its socket.
@@ -115,6 +116,10 @@ func (s *setup) writeSettings(context.Context) error {
 	// A member keeps its name, because constraints may refer to it.
 	if s.hostname != "" && s.member == nil && !have.Has(hostsetup.Hostname) {
 		lines = append(lines, hostsetup.Hostname+"="+s.hostname)
+	}
+	// The last line of a variable counts.
+	if s.seal != "" && s.seal != sealIn(s.settings) {
+		lines = append(lines, hostsetup.Seal+"="+s.seal)
 	}
 	if len(lines) == 0 {
 		return nil
@@ -215,7 +220,9 @@ func (s *setup) startDaemon(ctx context.Context) error {
 		isStale = hostsetup.IsStale(s.settings, s.daemon.variables, s.daemon.flags)
 	}
 	switch {
-	case !isStale:
+	case !isStale && !s.daemon.lacksGroup:
+	case s.tpmFails && s.wasSealed():
+		s.differ("the daemon lacks some settings, but a restart would lock this worker", "repair its TPM, and repeat this command")
 	case s.daemon.GetRole() == api.Role_ROLE_MANAGER || s.member != nil && s.role != ca.RoleWorker:
 		s.warn("the new settings apply after `systemctl restart warden`. " +
 			"Restart one manager at a time. With autolock, have the unlock key ready")

@@ -15,6 +15,7 @@ import (
 	"warden"
 	"warden/internal/durable"
 	"warden/internal/hostprog"
+	"warden/internal/keys/tpm"
 	"warden/internal/shellword"
 	"warden/internal/typed"
 )
@@ -72,6 +73,10 @@ type need struct {
 func (s Settings) needs() (all []need) {
 	s = maps.Clone(s)
 	s["WARDEN_KMS_PIN_DIR"] = cmp.Or(s["WARDEN_KMS_PIN_DIR"], "/etc/warden/pins")
+	// The loop covers a device that is given as a plain path.
+	if device := s[tpm.DeviceVariable]; strings.EqualFold(s["WARDEN_SEAL"], "tpm") && !filepath.IsAbs(device) {
+		all = append(all, need{"WARDEN_SEAL", tpm.Path(device), "-r"})
+	}
 	for _, name := range slices.Sorted(maps.Keys(s)) {
 		path := strings.TrimPrefix(strings.TrimPrefix(s[name], "file://"), "unix://")
 		if !filepath.IsAbs(path) {

@@ -44,6 +44,15 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
+func TestSealingNeedsTheTPM(t *testing.T) {
+	for device, want := range map[string]string{"": "/dev/tpmrm0", "device:/dev/tpmrm1": "/dev/tpmrm1", "/dev/tpmrm2": "/dev/tpmrm2"} {
+		s := Settings{"WARDEN_SEAL": "TPM", "WARDEN_TPM2_DEVICE": device, "WARDEN_KMS_PIN_DIR": t.TempDir()}
+		if got := s.needs(); len(got) != 1 || got[0].path != want {
+			t.Errorf("with the device %q, needs() = %v, want only %s", device, got, want)
+		}
+	}
+}
+
 func TestAddSettingsKeepsTheAdminsFile(t *testing.T) {
 	file, link := t.TempDir()+"/warden/environment", t.TempDir()+"/link"
 	add := func(path, want string, mode os.FileMode) {

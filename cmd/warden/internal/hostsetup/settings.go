@@ -19,6 +19,7 @@ import (
 const (
 	Metrics      = "WARDEN_METRICS"
 	Hostname     = "WARDEN_HOSTNAME"
+	Seal         = "WARDEN_SEAL"
 	DockerListen = "WARDEN_DOCKER_LISTEN"
 	BackupDir    = "WARDEN_BACKUP_DIR"
 	BackupFolder = "/var/backups/warden"
