@@ -39,6 +39,7 @@ import (
 	"warden/api"
 	"warden/internal/collector"
 	"warden/internal/sensitive"
+	"warden/internal/state/allowance"
 	"warden/network/feed"
 	"warden/store"
 	viewfeed "warden/zoneview/feed"
@@ -118,6 +119,8 @@ type Dispatcher struct {
 	feed     *feed.Feed
 	views    *viewfeed.Feed
 
+	clearKeys allowance.Allowance // see checkClearKey
+
 	// managers caches the result of Config.Managers. It is nil until the first use.
 	managers atomic.Pointer[api.ManagerList]
 	placed   map[string]placed // by task ID; only follow uses it
@@ -137,7 +140,8 @@ func New(cfg Config) *Dispatcher {
 		cfg.Now = time.Now
 	}
 	return &Dispatcher{cfg: cfg, renewals: newTurns(renewalsAtOnce, renewalTurn), pushes: map[string]zoneTurns{}, reports: newReports(), vault: newVault(cfg.Open), feed: feed.New(cfg.Store),
-		svids: newSVIDs(), views: viewfeed.New(cfg.Store, cfg.States), sessions: map[string]*session{}}
+		svids: newSVIDs(), views: viewfeed.New(cfg.Store, cfg.States), sessions: map[string]*session{},
+		clearKeys: allowance.Allowance{Burst: clearKeyBurst, Period: clearKeyPeriod}}
 }
 
 // Run delivers the reports of all sessions, and notifies sessions of changes in the store. It

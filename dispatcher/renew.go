@@ -152,7 +152,7 @@ func (s *session) renew(ctx context.Context) error {
 			s.awaitKick(ctx, warden.LeaseHold)
 			continue
 		}
-		at, reason := RenewAt(node, cluster, s.peer, now)
+		at, reason := s.renewAt(node, cluster, now)
 		if at.Before(notBefore) {
 			at = notBefore
 		}

@@ -243,6 +243,11 @@ func checkDescription(d *api.NodeDescription) error {
 	if g := d.GetGuard(); len(g.GetPin()) > 0 || !isText(g.GetTrouble(), warden.LabelValueMax) || !isText(g.GetRefusal(), warden.LabelValueMax) {
 		return bad("the report of its guard")
 	}
+	for _, s := range []string{d.GetSeal().GetClearZoneKey(), d.GetSeal().GetClearKeyFile(), d.GetSeal().GetFailure()} {
+		if !isText(s, warden.LabelValueMax) {
+			return bad("the report about its sealed key")
+		}
+	}
 	if !networkReported(d.GetNetwork()) || !portsReported(d) {
 		return bad("the report of its network")
 	}

@@ -50,6 +50,8 @@ type session struct {
 
 	identity atomic.Pointer[api.IdentityState] // nil while no task of the node has an identity
 
+	replacesKey atomic.Bool // checkClearKey has granted a renewal; never reset
+
 	mu          sync.Mutex // guards the fields below; never held across I/O
 	seen        time.Time  // time of the last answer; zero before the first
 	skew        time.Duration
@@ -159,6 +161,7 @@ func (s *session) run(ctx context.Context) error {
 	if s.peer.RenewOnly {
 		return s.describeOn(ctx)
 	}
+	s.checkClearKey()
 	s.push()
 	return s.watch(ctx)
 }
@@ -272,7 +275,7 @@ func (s *session) checkRenewal() {
 	if NeedsApproval(node, s.peer, now) {
 		return
 	}
-	at, _ := RenewAt(node, cluster, s.peer, now)
+	at, _ := s.renewAt(node, cluster, now)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -323,6 +326,7 @@ func (s *session) watch(ctx context.Context) error {
 		case reply.GetTimeNs() != 0 && !asked.IsZero():
 			s.noStrays.Store(reply.GetNoStrays())
 			s.answered(asked, reply.GetTimeNs(), reply.GetDescription())
+			s.checkClearKey()
 		case len(reply.GetReports()) == 0:
 			wasted = 1
 		}
