@@ -159,7 +159,7 @@ func find(r report.Status, v *store.View, in inputs) {
 	authority.ReportIdentities(r, v, now)
 	authority.ReportServiceFiles(r, v, now)
 	authority.ReportCompany(r, v, now)
-	r.Join(brokenEngines(v), idleNodes(visible), droppedProtections(visible))
+	r.Join(brokenEngines(v), idleNodes(visible), droppedProtections(visible), sealFindings(visible, now))
 	if !v.SeesAllZones() { // The reply would drop the other findings.
 		return
 	}

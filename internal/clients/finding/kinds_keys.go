@@ -20,7 +20,7 @@ var (
 		Manual: "secure/keys.md#replace-the-unlock-key"})
 	UnlockProgramFailing = declare(Problem, "unlock-program-failing", Kind{Alert: "WardenUnlockProgramFailing",
 		Text: "$Host ($Node): may stay locked after a restart: $Why",
-		Remedies: []Remedy{asAdmin("After you have repaired the unlock program, let the managers use it at once",
+		Remedies: []Remedy{asAdmin("After you have repaired the unlock program or the TPM, let the managers use it at once",
 			"wardenctl swarm rotate-dek")},
 		Manual: "secure/keys.md#when-the-program-fails"})
 	ManagerHostNote = declare(Note, "manager-host", Kind{

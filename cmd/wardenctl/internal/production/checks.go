@@ -66,7 +66,7 @@ var checks = []func(facts, report){
 	zoneSetting(finding.SetupHostNetwork, func(z *api.Zone) bool { return api.ForbidsHostNetwork(z) }),
 	zoneSetting(finding.SetupLostVolume, (*api.Zone).GetWaitForLostVolumes),
 	zoneSetting(finding.SetupSecretEnv, func(z *api.Zone) bool { return z.GetTaskPolicy().GetSecretEnvForbidden() }),
-	privileges, namedAdmin, staticAdmins, plainIssuers, backups, volumeBackups, duties, logs, versions, problems,
+	privileges, namedAdmin, staticAdmins, plainIssuers, backups, volumeBackups, duties, logs, seals, versions, problems,
 }
 
 // compare returns all differences and notes. Each entry of accepted is the name of a check or the
@@ -161,6 +161,22 @@ func managerTasks(f facts, add report) {
 		slices.Sort(servers[zone])
 		add(zone, finding.SetupServers.New(zone, servers[zone]))
 	}
+}
+
+// seals names the sealed nodes, and the other workers. Sealing is optional, so both are notes.
+func seals(f facts, add report) {
+	var sealed, unsealed []string
+	for _, n := range f.nodes {
+		if n.GetDescription().GetSeal().GetSealed() {
+			sealed = append(sealed, n.GetHostname())
+		} else if !isManager(n) {
+			unsealed = append(unsealed, n.GetHostname())
+		}
+	}
+	slices.Sort(sealed)
+	slices.Sort(unsealed)
+	add("", finding.SetupSealed.New(sealed))
+	add("", finding.SetupUnsealed.New(unsealed))
 }
 
 func managerUsers(f facts, add report) {

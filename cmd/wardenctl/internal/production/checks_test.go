@@ -173,3 +173,19 @@ func TestTheOldRecordOfAManagerCallsForNoFifthManager(t *testing.T) {
 		}
 	}
 }
+
+func TestSealingIsOnlyNoted(t *testing.T) {
+	f := ready()
+	f.nodes[0].Description.Seal = &api.KeySeal{Sealed: true}
+	f.nodes[3].Hostname = "w"
+	f.nodes = append(f.nodes, slices.Repeat(f.nodes[3:], 999)...)
+	found, notes := compare(f, []string{"unchecked"})
+	if notes = unaccepted(notes); len(found) != 0 || len(notes) != 2 {
+		t.Fatalf("compare(unsealed workers) = %v and the notes %v, want only two notes", found, notes)
+	}
+	for i, want := range []string{"to a TPM: m1", "their keys: w, w, w, w, w and 995 more."} {
+		if !strings.Contains(notes[i].Text, want) {
+			t.Errorf("note %d = %q, want %q in it", i, notes[i].Text, want)
+		}
+	}
+}

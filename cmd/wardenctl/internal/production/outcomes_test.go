@@ -43,7 +43,8 @@ func TestOnlyWhatIsBrokenIsADifference(t *testing.T) {
 			}
 			return text
 		}
-		if found, notes := compare(f, nil); ids(found) != c.differences || ids(notes) != c.notes {
+		found, notes := compare(f, []string{"unsealed"})
+		if notes = unaccepted(notes); ids(found) != c.differences || ids(notes) != c.notes {
 			t.Errorf("compare(%s) = %q and the notes %q, want %q and %q", name, ids(found), ids(notes), c.differences, c.notes)
 		}
 	}
