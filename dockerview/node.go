@@ -59,6 +59,8 @@ func Node(n *api.Node, st *api.NodeState, blocks []*api.AddressBlock) Object {
 			{"Advertise", d.GetAdvertise()},
 			{"Abilities", abilityViews(d.GetAbilities())},
 			{"ApplyVersion", d.GetApplyVersion()},
+			{"Key", keyText(n)},
+			{"Seal", nodeSeal(d.GetSeal())},
 		}, slices.Concat(shortDisks(d), claimedVolumes(d), logTroubles(d), droppedProtections(d))...)},
 		Member{"Status", append(Object{
 			{"State", st.GetLiveness().Word()},
@@ -179,4 +181,25 @@ func nodeGuard(r *api.GuardReport) Object {
 		return nil
 	}
 	return Object{{"Trouble", r.GetTrouble()}, {"LastRefusal", r.GetRefusal()}, {"RefusedAt", Stamp(r.GetRefusedNs())}}
+}
+
+// keyText says whether the node reports a sealed key. It returns "" for a manager that does not ask
+// for sealing, because autolock may protect that key.
+func keyText(n *api.Node) string {
+	switch seal := n.GetDescription().GetSeal(); {
+	case seal.GetSealed():
+		return "sealed (tpm)"
+	case seal == nil && n.EffectiveRole() == api.Role_ROLE_MANAGER:
+		return ""
+	}
+	return "not sealed to a TPM"
+}
+
+// nodeSeal shows what a node has reported about the sealing of its key, or nil.
+func nodeSeal(s *api.KeySeal) Object {
+	if s == nil {
+		return nil
+	}
+	return Object{{"Sealed", s.GetSealed()}, {"KeyWasClear", s.GetKeyWasClear()}, {"ClearZoneKey", s.GetClearZoneKey()},
+		{"ClearKeyFile", s.GetClearKeyFile()}, {"Failure", s.GetFailure()}}
 }

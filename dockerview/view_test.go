@@ -185,3 +185,16 @@ func TestUpdateState(t *testing.T) {
 		}
 	}
 }
+
+func TestNodeSaysWhetherItsKeyIsSealed(t *testing.T) {
+	for _, c := range []struct {
+		seal *api.KeySeal
+		want string
+	}{{nil, ""}, {&api.KeySeal{}, "not sealed to a TPM"}, {&api.KeySeal{Sealed: true}, "sealed (tpm)"}} {
+		manager := &api.Node{Role: api.Role_ROLE_MANAGER, DesiredRole: api.Role_ROLE_MANAGER, Description: &api.NodeDescription{Seal: c.seal}}
+		out, err := dockerview.JSON(dockerview.Node(manager, nil, nil))
+		if err != nil || !strings.Contains(strings.ReplaceAll(out, `": `, `":`), `"Key":"`+c.want+`"`) {
+			t.Errorf("Node(a manager with the seal %v) = %s, %v, want the key %q", c.seal, out, err, c.want)
+		}
+	}
+}

@@ -103,6 +103,7 @@ var (
 		{label: "Engine Version", path: "Description.Engine.EngineVersion"},
 		{label: "Engine Labels", path: "Description.Engine.Labels"},
 		{path: "Certificate", below: []Fact{{label: "Valid until", path: "NotAfter"}}},
+		{label: "Key", path: "Description.Key", text: ownWord},
 	}
 	SecretFacts = []Fact{
 		{path: "ID"},
@@ -149,6 +150,14 @@ var (
 		{path: "Pids", text: notZero}, genericFact}
 	genericFact = Fact{label: "Generic", path: "GenericResources", text: genericCounts}
 )
+
+// ownWord marks a text that only the node vouches for.
+func ownWord(v any) string {
+	if v == "" {
+		return ""
+	}
+	return textOf(v) + ", by the node's own word"
+}
 
 func policyFacts(order string) []Fact {
 	return []Fact{{path: "Parallelism"}, {path: "Delay"}, {label: "On failure", path: "FailureAction"},
