@@ -37,7 +37,7 @@ const (
 	CodeNoFit         Code = "no-fit"        // the node no longer fits the task
 	CodeLimited       Code = "limited"       // too many attempts; retry later
 	CodeTooLarge      Code = "too-large"     // a size or count exceeds its limit
-	CodeLocked        Code = "locked"        // the manager needs the unlock key
+	CodeLocked        Code = "locked"        // a manager needs the unlock key, or a sealed worker its TPM
 	CodeWrongUnlock   Code = "wrong-unlock"  // this unlock key does not open this manager
 	CodeUninitialized Code = "uninitialized" // the daemon belongs to no cluster
 	CodeInitialized   Code = "initialized"   // the daemon belongs to a cluster already

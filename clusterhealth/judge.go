@@ -80,6 +80,10 @@ func Judge(info *api.InfoReply, cluster *api.StatusReply, clusterErr error, now 
 		if code == warden.CodeUninitialized {
 			causes = []string{ClassTrouble, ClassState}
 		}
+		// A trouble says why the TPM fails.
+		if info.IsLockedWorker() {
+			causes = []string{ClassTrouble}
+		}
 	}
 	for _, trouble := range info.GetTroubles() {
 		add(ClassTrouble, finding.Trouble.New(trouble.GetText()), trouble.GetHint())
@@ -115,6 +119,9 @@ func Judge(info *api.InfoReply, cluster *api.StatusReply, clusterErr error, now 
 
 // notRunning describes a daemon whose state is not "running".
 func notRunning(info *api.InfoReply) (code warden.Code, f *api.Finding, hint string) {
+	if info.IsLockedWorker() {
+		return warden.CodeLocked, finding.WorkerLocked.New(), "" // The trouble has the hint.
+	}
 	switch info.GetState() {
 	case "locked":
 		hint = "unlock it with `wardenctl swarm unlock`"
@@ -135,10 +142,10 @@ func notRunning(info *api.InfoReply) (code warden.Code, f *api.Finding, hint str
 // NotServing returns the error that explains why the daemon does not answer the operators' API. The
 // daemon must not be a running manager.
 func NotServing(info *api.InfoReply) error {
-	switch info.GetState() {
-	case "running":
+	switch state := info.GetState(); {
+	case state == "running" || info.IsLockedWorker():
 		return warden.Hint(warden.Errorf(warden.CodeNotManager, "", "this node is not a manager"), "run the command on a manager")
-	case "locked", "uninitialized":
+	case state == "locked" || state == "uninitialized":
 		code, f, hint := notRunning(info)
 		return warden.Hint(warden.Errorf(code, "", "%s", f.Text), hint)
 	}

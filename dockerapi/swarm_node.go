@@ -150,6 +150,9 @@ func leaveSwarm(r *request) error {
 	case warden.CodeUninitialized:
 		return dockerError(http.StatusServiceUnavailable, "This node is not part of a swarm")
 	case warden.CodeLocked:
+		if info, _ := r.Local.Info(r.ctx, &api.InfoRequest{}); info.IsLockedWorker() {
+			return dockerError(http.StatusServiceUnavailable, "%s", withHint(api.FromError(err)))
+		}
 		return dockerError(http.StatusServiceUnavailable, "Swarm is encrypted and locked, and leaving deletes this manager's copy of the state. Unlock it first, or use `--force`.")
 	case warden.CodeInUse:
 		return dockerError(http.StatusServiceUnavailable, "You are attempting to leave the swarm on a node that is participating as a manager. "+

@@ -59,6 +59,9 @@ func (h host) swarmState() swarm.LocalNodeState {
 	case "running":
 		return swarm.LocalNodeStateActive
 	case "locked":
+		if h.IsLockedWorker() { // Docker's clients would ask for an unlock key.
+			return swarm.LocalNodeStateError
+		}
 		return swarm.LocalNodeStateLocked
 	case "uninitialized", "evicted":
 		return swarm.LocalNodeStateInactive

@@ -72,3 +72,11 @@ func TestInfoOfALockedManagerNamesTheKeyByItsID(t *testing.T) {
 		t.Errorf("swarmInfo(a locked manager) has the error %q, want %q in it", info.Error, want)
 	}
 }
+
+func TestInfoOfALockedWorkerAsksForNoKey(t *testing.T) {
+	worker := &api.InfoReply{State: "locked", Role: api.Role_ROLE_WORKER, Message: "its TPM fails"}
+	info, _ := new(request).swarmInfo(t.Context(), host{InfoReply: worker})
+	if info.LocalNodeState != "error" || info.Error != worker.Message {
+		t.Errorf("swarmInfo(a locked worker) = %s, %q, want error, %q", info.LocalNodeState, info.Error, worker.Message)
+	}
+}

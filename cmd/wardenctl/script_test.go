@@ -117,6 +117,9 @@ func startDaemon(ts *testscript.TestScript, neg bool, args []string) {
 	case "locked", "overtaken":
 		f.overtaken = args[0] == "overtaken"
 		f.info = &api.InfoReply{State: "locked", NodeId: "m1aaaaaaaaaaaaaaaaaaaaaaa", Hostname: "m1", UnlockKeyId: "key0000001", Role: api.Role_ROLE_MANAGER}
+	case "locked-worker":
+		f.info = &api.InfoReply{State: "locked", NodeId: "w1bbbbbbbbbbbbbbbbbbbbbbb", Hostname: "w1", Role: api.Role_ROLE_WORKER,
+			Troubles: []*api.ErrorDetail{{Text: "the TPM does not answer", Hint: "check the TPM"}}}
 	case "uninitialized":
 		f.info = &api.InfoReply{State: "uninitialized", Hostname: "m1"}
 	default:

@@ -145,7 +145,7 @@ func checkAutoUnlock(op string, c *api.Cluster, r *api.UpdateClusterRequest) err
 	case !locked:
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "automatic unlock needs autolock"),
 			"turn both on with `wardenctl swarm update --autolock=true --auto-unlock allow`; "+
-				"whoever can run a manager's unlock program can then unlock that manager")
+				"whoever can use a manager's TPM or unlock program can then unlock that manager")
 	}
 	return nil
 }

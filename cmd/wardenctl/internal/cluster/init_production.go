@@ -159,7 +159,8 @@ func (p *productionInit) checkUnused() error {
 
 // checkOwn checks that an earlier run with this folder has created the node's cluster.
 func (p *productionInit) checkOwn(ctx context.Context, d *cli.Daemon, info *api.InfoReply) error {
-	if info.GetState() == "locked" && p.holdsWhole(keyio.Unlock, info.GetUnlockKeyId()) {
+	isLockedManager := info.GetState() == "locked" && !info.IsLockedWorker()
+	if isLockedManager && p.holdsWhole(keyio.Unlock, info.GetUnlockKeyId()) {
 		return warden.Hint(clusterhealth.NotServing(info), "run `"+p.wardenctl()+" swarm unlock --key-file "+
 			shellword.Quote(p.folder.path(keyFile(keyio.Unlock)))+"`, and repeat this command")
 	}

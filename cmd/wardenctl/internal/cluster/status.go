@@ -218,7 +218,7 @@ func (h *health) write(w io.Writer, now time.Time) error {
 		line("Session", "%s", session)
 		line("Tasks here", "%d", len(info.GetTasks()))
 	}
-	if info.GetState() == "locked" {
+	if info.GetState() == "locked" && !info.IsLockedWorker() {
 		if !h.atTerminal {
 			line("Lock", "locked with the unlock key whose ID is %s: run `wardenctl swarm unlock`", info.GetUnlockKeyId())
 		}

@@ -53,7 +53,7 @@ be read without it. ` + rotationReach + `
 # Locking managers
 --autolock=false turns the lock off: managers store their keys unencrypted.
 
---auto-unlock allow lets each manager that runs with "warden run --unlock-program" unlock itself, for example with its TPM. The
+--auto-unlock allow lets each manager that runs with "warden run --seal tpm" or with --unlock-program unlock itself. The
 unlock key still opens every manager. --auto-unlock forbid ends that, and gives every manager a new DEK and node key. Turning
 autolock off forbids it, too.
 

@@ -47,6 +47,9 @@ down.`,
 			if err != nil {
 				return err
 			}
+			if hosts == nil && isLockedWorkerHere(c, cmd) {
+				return errLockedWorker
+			}
 			act := forgetShares
 			if !reset {
 				texts, err := readUnlockTexts(cmd.Context(), c, keyFile)
@@ -66,6 +69,9 @@ down.`,
 				if err != nil {
 					return "", err
 				}
+				if info.IsLockedWorker() {
+					return "", errLockedWorker
+				}
 				if hosts == nil || info.GetState() != "running" {
 					line, err := act(ctx, d, info)
 					// Another holder or the unlock program may have been faster.
@@ -81,6 +87,23 @@ down.`,
 	cmd.Flags().BoolVar(&reset, "reset", false, "make the manager forget the shares that it has received")
 	cmd.MarkFlagsMutuallyExclusive("key-file", "reset")
 	return cmd
+}
+
+var errLockedWorker = warden.Hint(warden.Errorf(warden.CodeNotManager, "", "this node is a worker, which only its TPM can unlock"),
+	"`wardenctl status` on that host says why the TPM fails, and what to do")
+
+// isLockedWorkerHere reports whether the command's daemon is a locked worker on this host. It does
+// not ask another host: ssh might prompt twice, and would know the host's key before WillSendKey
+// could warn of an unknown one.
+func isLockedWorkerHere(c *cli.Run, cmd *cobra.Command) bool {
+	var info *api.InfoReply
+	ask := c.With(func(ctx context.Context, d *cli.Daemon, _ []string) (err error) {
+		if d.To.OnThisHost {
+			info, err = d.Info(ctx)
+		}
+		return err
+	})
+	return ask(cmd, nil) == nil && info.IsLockedWorker()
 }
 
 // readUnlockTexts returns the unlock keys and shares in a file, which the caller wipes.
@@ -172,12 +195,12 @@ func describeProgress(p *api.UnlockProgress) string {
 // it waits until the managers have replaced their keys.
 func afterAutoUnlock(ctx context.Context, c *cli.Run, d *cli.Daemon, allowed bool) error {
 	if !allowed {
-		c.Println("Managers do not unlock themselves. An unlock program still opens the copies of a disk that were made while automatic " +
-			"unlock was allowed.")
+		c.Println("Managers do not unlock themselves. An unlock program or a TPM still opens the copies of a disk that were made while " +
+			"automatic unlock was allowed.")
 		return awaitResealed(ctx, c, d, "", false)
 	}
-	return c.Println("Each manager that runs with --unlock-program prepares to unlock itself: " +
-		"`wardenctl status` shows which ones are ready.\nKeep the unlock key. You need it whenever a program fails.")
+	return c.Println("Each manager that runs with --seal tpm or --unlock-program prepares to unlock itself: " +
+		"`wardenctl status` shows which ones are ready.\nKeep the unlock key. You need it whenever a TPM or a program fails.")
 }
 
 // autoUnlockText returns the line of status about automatic unlock, or "" if it is forbidden. Pure.

@@ -27,7 +27,7 @@ var Cluster = Table{
 		help: "how long the audit log keeps a record, such as 90d (a new cluster has 400d); " +
 			"a shorter time removes older records within minutes, so export them first"},
 	{Key: "auto-unlock", field: "auto_unlock", value: allowed, widens: becomes("allow"), needs: since(warden.AutoUnlockVersion),
-		help: "whether managers may unlock themselves with their --unlock-program (a new cluster forbids it)"},
+		help: "whether managers may unlock themselves with --seal tpm or their --unlock-program (a new cluster forbids it)"},
 	{Key: "unlock-shares", field: "shares_required", value: oneOf("required|optional", true, false), widens: becomes("optional"),
 		needs: since(warden.SharesRequiredVersion),
 		help:  "whether the unlock key must be split into shares (optional in a new cluster)"},
