@@ -59,10 +59,10 @@ func (rep *reporter) hostNotes() []string {
 		notes = append(notes, "stays locked after a restart, because its daemon runs without --unlock-program or --seal tpm")
 	case rep.cfg.Seal == SealTPM && !c.GetAutolock():
 		notes = append(notes, "its keys are not sealed, because a manager uses its TPM only after "+
-			"`wardenctl swarm update --autolock=true --auto-unlock allow`")
+			"`wardenctl swarm update --autolock=true --auto-unlock allow`. Whoever has the whole host can then still unlock it")
 	case rep.cfg.unlocksWith() == withTPM && !c.GetAutoUnlock():
 		notes = append(notes, "its TPM is not used until you run `wardenctl swarm update --auto-unlock allow`, "+
-			"after which a thief of the whole host can unlock the manager")
+			"after which whoever has the whole host can unlock the manager")
 	case c.GetAutolock() && !c.GetAutoUnlock() && hasProgram:
 		notes = append(notes, "its unlock program is not used until you run `wardenctl swarm update --auto-unlock allow`, "+
 			"after which whoever can run that program can unlock the manager")

@@ -202,13 +202,14 @@ func use[T any](d Device, f func(transport.TPM) (T, error)) (T, error) {
 	}
 	done := make(chan result, 1)
 	go func() { // ends when the TPM has answered, or the driver or the socket has timed out
-		var r result
-		var conn io.ReadWriteCloser
-		if conn, r.err = open(d.path); r.err == nil {
-			r.value, r.err = f(transport.FromReadWriter(conn))
-			conn.Close()
+		conn, err := open(d.path)
+		if err != nil {
+			done <- result{err: err}
+			return
 		}
-		done <- r
+		value, err := f(transport.FromReadWriter(conn))
+		conn.Close()
+		done <- result{value, err}
 	}()
 	var r result
 	select {
@@ -253,7 +254,8 @@ func explain(err error) error {
 			"enable the TPM 2 in the firmware, give the virtual machine one, or name another device in "+DeviceVariable)
 	case errors.Is(err, fs.ErrPermission):
 		return because(warden.CodePermissions, "this user may not open the device",
-			"use root, or add the user to the group tss. For a manager without root, run `usermod -aG tss warden-manager`, and restart the daemon")
+			"use root, or add the user to the group tss, which has full control of the TPM. "+
+				"For a manager without root, run `usermod -aG tss warden-manager` as root, and restart the daemon")
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return because(warden.CodeTimeout, "it does not answer", "see the kernel's log")
 	case errors.Is(err, tpm2.TPMRCBadAuth) || errors.Is(err, tpm2.TPMRCAuthFail):
