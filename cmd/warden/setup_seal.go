@@ -141,7 +141,8 @@ func (s *setup) reportSeal() {
 		s.differ("the daemon is too old to use the TPM", "run `systemctl restart warden` with this version installed")
 	case s.role != ca.RoleWorker:
 		if wantsSeal {
-			s.say("The TPM unlocks this manager only if the cluster has autolock, and after `wardenctl swarm update --auto-unlock allow`.")
+			s.say("The TPM unlocks this manager only if the cluster has autolock, and after `wardenctl swarm update --auto-unlock allow`. " +
+				"Whoever steals the whole host can then unlock it.")
 		}
 	case isSealed && wantsSeal:
 		s.say("This worker's keys are sealed to its TPM.")
