@@ -5,8 +5,9 @@
 // this machine and then run them in the guest, because the guest is too slow for a compiler.
 //
 // `make test-kernels` runs the README's example, a short story of three nodes, a story of
-// network shares with a failover of PostgreSQL, the short form of test/ipv6, and an image under
-// AppArmor on Linux 6.1, and a task with secrets under SELinux on Linux 6.12.
+// network shares with a failover of PostgreSQL, the short form of test/ipv6, an image under
+// AppArmor and the packaged units with a TPM on Linux 6.1, and a task with secrets under SELinux on
+// Linux 6.12.
 //
 // `make vm` runs the longer stories on Linux 6.1 and 6.12, with each setting of rp_filter.
 package vm

@@ -4,7 +4,8 @@
 # Runs a command as root under the kernel that kernel.sh put into the folder KERNEL. The guest is
 # emulated by qemu, with one processor and no network device. It sees the files of this machine, and
 # its changes to them are lost. TMPDIR is an empty ext4 disk. WARDEN_VM_CPU chooses another of
-# qemu's processor models, and WARDEN_VM_APPEND adds arguments for the kernel.
+# qemu's processor models, and WARDEN_VM_APPEND adds arguments for the kernel. If WARDEN_VM_TPM
+# is not empty, the guest has a new TPM 2, which swtpm emulates.
 #
 # The exit status is the command's, or 125 if the guest ended before the command did.
 set -euo pipefail
@@ -28,6 +29,13 @@ sleep 10
 RUN
 chmod +x "$work/job/run"
 
+tpm=()
+if [ -n "${WARDEN_VM_TPM:-}" ]; then
+  swtpm socket --tpm2 --tpmstate "dir=$work" --ctrl "type=unixio,path=$work/tpm" &
+  until [ -S "$work/tpm" ]; do kill -0 $!; sleep 0.1; done
+  tpm=(-chardev "socket,id=swtpm,path=$work/tpm" -tpmdev emulator,id=tpm,chardev=swtpm -device tpm-crb,tpmdev=tpm)
+fi
+
 # While the guest works, its clock counts instructions instead of real time: one each nanosecond.
 # Its daemons therefore see a slow processor, and no timeout depends on how busy this machine is.
 clock=(-icount shift=0)
@@ -36,14 +44,15 @@ share=security_model=none,multidevs=remap
 mkfifo "$work/output"
 qemu-system-x86_64 -nodefaults -no-reboot -display none -nic none -accel tcg -cpu "${WARDEN_VM_CPU:-Westmere}" -m 2048 "${clock[@]}" \
   -kernel "$kernel/vmlinuz" -initrd "$kernel/initrd" -append "console=ttyS0 quiet panic=-1 $faster ${WARDEN_VM_APPEND:-}" \
-  -serial "file:$work/console" -drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" \
+  -serial "file:$work/console" -drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" "${tpm[@]}" \
   -virtfs "local,path=/,mount_tag=outer,readonly=on,$share" \
   -virtfs "local,path=$kernel/layer,mount_tag=layer,readonly=on,$share" \
   -virtfs "local,path=$work/job,mount_tag=job,$share" \
   -device virtio-serial -chardev file,id=output,path=/dev/stdout -device virtserialport,chardev=output \
   </dev/null >"$work/output" &
+qemu=$!
 cat "$work/output" &
-wait
+wait $qemu $! || true
 [ ! -s "$work/job/status" ] || exit "$(cat "$work/job/status")"
 tail -n 30 "$work/console" >&2
 echo 'vm.sh: the guest ended before the command did' >&2

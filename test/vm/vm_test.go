@@ -62,8 +62,21 @@ func boot(t *testing.T, kernel string, env ...string) {
 	build(t, "test", "-c", "-vet=off", "-o", g.programs+"/readme.test", "warden")
 	build(t, "test", "-c", "-vet=off", "-o", g.programs+"/ipv6.test", "warden/test/ipv6")
 	build(t, "build", "-o", g.programs+"/echo", "warden/test/bed/echo")
-	g.run(append(env, bed.EchoVar+"="+g.programs+"/echo"), "TestFirstScreen", "TestUnderAppArmor", "TestThreeNodes", "TestShares",
-		"TestOnlyIPv6")
+	env = append(env, bed.EchoVar+"="+g.programs+"/echo", g.addTPM())
+	g.run(env, "TestFirstScreen", "TestUnderAppArmor", "TestThreeNodes", "TestShares", "TestOnlyIPv6", "TestUnitsWithATPM")
+}
+
+// addTPM gives the guest a TPM, and the files for TestUnitsWithATPM of test/guest. It returns the
+// variable that names their folder.
+func (g *guest) addTPM() string {
+	t := g.t
+	t.Helper()
+	testcluster.Need(t, "swtpm")
+	g.tpm = "yes"
+	build(t, "test", "-c", "-vet=off", "-o", g.programs+"/guest.test", "warden/test/guest")
+	build(t, "build", "-o", g.programs+"/boot", "warden/test/guest/boot")
+	shell(t, `dpkg-deb --raw-extract "$(PACKAGE_COMPRESSION=0 ../../dist/package.sh deb "$1" "$2")" "$2/package"`, testcluster.Bin(t), g.programs)
+	return "WARDEN_VM_FILES=" + g.programs
 }
 
 // guest is a virtual machine that has not booted yet.
@@ -72,6 +85,7 @@ type guest struct {
 	root, kernel string // the folders of the repository and of the kernel
 	programs     string // the folder of the test binaries, whose names end in .test
 	arguments    string // further arguments for the kernel
+	tpm          string // WARDEN_VM_TPM of vm.sh
 }
 
 // newGuest returns a guest that has the tests of this package.
@@ -104,7 +118,7 @@ func (g *guest) run(env []string, tests ...string) {
 	defer cancel()
 	argv := append([]string{filepath.Join(g.root, "test/vm/vm.sh"), g.kernel, "env"}, env...)
 	cmd := testcluster.Emulator(ctx, append(argv, "sh", "-c", script, g.programs)...)
-	cmd.Dir, cmd.Env = g.root, append(os.Environ(), "WARDEN_VM_APPEND="+g.arguments)
+	cmd.Dir, cmd.Env = g.root, append(os.Environ(), "WARDEN_VM_APPEND="+g.arguments, "WARDEN_VM_TPM="+g.tpm)
 	cmd.SysProcAttr.Pdeathsig = syscall.SIGTERM
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	began := time.Now()
