@@ -254,8 +254,8 @@ func explain(err error) error {
 			"enable the TPM 2 in the firmware, give the virtual machine one, or name another device in "+DeviceVariable)
 	case errors.Is(err, fs.ErrPermission):
 		return because(warden.CodePermissions, "this user may not open the device",
-			"use root, or add the user to the group tss, which has full control of the TPM. "+
-				"For a manager without root, run `usermod -aG tss warden-manager` as root, and restart the daemon")
+			"run the command as root, or use the group tss, which has full control of the TPM. "+
+				"For a manager without root, run `usermod -aG tss warden-manager`, and restart the daemon")
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return because(warden.CodeTimeout, "it does not answer", "see the kernel's log")
 	case errors.Is(err, tpm2.TPMRCBadAuth) || errors.Is(err, tpm2.TPMRCAuthFail):
