@@ -382,6 +382,7 @@ func (d *Daemon) start(id autolock.Identity, to *autolock.Recipient, automatic b
 	d.node.set(func(s *snapshot) { s.state, s.message, s.locked, s.inbox = StateRunning, "", nil, nil })
 	d.unlocker.stopTrying()
 	d.seal.last.set(nil)
+	d.seal.demotion.set(nil)
 	d.seal.kick()
 	return nil
 }
@@ -505,14 +506,11 @@ func (d *Daemon) install(r *api.InstallRequest) error {
 	if i == nil {
 		return warden.Errorf(warden.CodeUninitialized, "installing a leaf", "the node has left its cluster")
 	}
-	var hostKey *autolock.HostKey
-	if id, _ := i.now(); id.Role == ca.RoleManager && r.Role == api.Role_ROLE_WORKER {
-		var err error
-		if hostKey, err = d.cfg.newWorkerKey(d.ctx); err != nil {
-			return err
-		}
+	roleChanged := false
+	workerKey, err := d.seal.keyForDemotion(d.ctx, i, r.Role)
+	if err == nil {
+		roleChanged, err = i.install(r, workerKey)
 	}
-	roleChanged, err := i.install(r, hostKey)
 	d.report.installs.Add("", tally.Result(string(warden.CodeOf(err))))
 	if err != nil {
 		// If the leaf is not valid yet or has expired, a clock is wrong. That is no sign of a

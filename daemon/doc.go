@@ -19,8 +19,8 @@
 //   - identity/node.key: version, cluster, node, role, the chain and a checksum. On a manager, the
 //     last key rotation that it has followed. With autolock, the unlock key's ID and public half.
 //     With automatic unlock, the host key's public half, and its private half as the program
-//     wrapped it. On a sealed worker, the same host key, whether the node is guarded, and whether its
-//     key was ever clear. On any other worker, and on a manager without autolock, the private key
+//     wrapped it. On a sealed worker, its host key in the same form, whether the node is guarded, and
+//     whether its present key was once stored in clear. On any other worker, and on a manager without autolock, the private key
 //     and any DEK.
 //   - identity/zone.key: the zone keys of a guarded node that is not sealed. An eviction and a leave
 //     delete it.

@@ -27,7 +27,7 @@ func (d *Daemon) leave(ctx context.Context, r *api.LeaveRequest) (*api.LeaveRepl
 	now := d.node.now()
 	i, kf, a, m := now.identity, now.locked, now.agent, now.manager
 	switch {
-	case i == nil && r.Unguard && d.dir.has(guardDir):
+	case i == nil && kf == nil && r.Unguard && d.dir.has(guardDir):
 		return d.guard.settle(true, &api.LeaveReply{})
 	case i == nil && kf == nil:
 		return nil, warden.Errorf(warden.CodeUninitialized, op, "this node belongs to no cluster")

@@ -59,7 +59,7 @@ func (rep *reporter) hostNotes() []string {
 		notes = append(notes, "stays locked after a restart, because its daemon runs without --unlock-program or --seal tpm")
 	case rep.cfg.Seal == SealTPM && !c.GetAutolock():
 		notes = append(notes, "its keys are not sealed, because a manager uses its TPM only after "+
-			"`wardenctl swarm update --autolock=true --auto-unlock allow`. Whoever has the whole host can then still unlock it")
+			"`wardenctl swarm update --autolock=true --auto-unlock allow`. After that, whoever has the whole host can unlock the manager")
 	case rep.cfg.unlocksWith() == withTPM && !c.GetAutoUnlock():
 		notes = append(notes, "its TPM is not used until you run `wardenctl swarm update --auto-unlock allow`, "+
 			"after which whoever has the whole host can unlock the manager")

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -57,13 +58,24 @@ type hostSeal struct {
 	start func(id autolock.Identity, to *autolock.Recipient, automatic bool) error
 	wake  chan struct{} // capacity 1
 
-	tried time.Time // when the TPM last opened the host key; only load and then run use it
-	last  outcome   // of the last check
-	clear clearKeys
+	tried    time.Time // when the TPM last opened the host key; only load and then run use it
+	last     outcome   // of the last check
+	demotion outcome   // of the last call of keyForDemotion
+	clear    clearKeys
 }
 
 // kick makes run check the key file at once.
 func (s *hostSeal) kick() { chans.Notify(s.wake) }
+
+// keyForDemotion returns newWorkerKey if a leaf for this role makes the manager a worker, and nil
+// otherwise.
+func (s *hostSeal) keyForDemotion(ctx context.Context, i *identity, role api.Role) (key *autolock.HostKey, err error) {
+	if id, _ := i.now(); id.Role == ca.RoleManager && role == api.Role_ROLE_WORKER {
+		key, err = s.cfg.newWorkerKey(ctx)
+	}
+	s.demotion.note(warden.Wrap("becoming a worker", err), s.logger, "cannot become a worker yet")
+	return key, err
+}
 
 // openAtStart opens a sealed worker's key file, unless the TPM fails or is slow.
 func (s *hostSeal) openAtStart(ctx context.Context, kf *autolock.KeyFile) (id autolock.Identity, ok bool) {
@@ -71,7 +83,7 @@ func (s *hostSeal) openAtStart(ctx context.Context, kf *autolock.KeyFile) (id au
 	defer cancel()
 	id, err := kf.UnlockWith(s.cfg.tpm(ctx))
 	if err != nil {
-		s.last.note(cannotOpen(kf, err), s.logger, "failed to open the sealed key file")
+		s.last.note(cannotOpen(err), s.logger, "failed to open the sealed key file")
 		return id, false
 	}
 	s.tried = time.Now()
@@ -86,22 +98,36 @@ func (s *hostSeal) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		s.last.note(err, s.logger, "the seal of the key file fails")
-		wait := trialEvery
-		if isLeft := s.clear.look(ctx, s.env); isLeft {
-			wait = min(wait, clearFileLook)
+		if warden.HintOf(err) == "" {
+			err = warden.Hint(err, "remove the cause: the node tries again within a minute")
 		}
+		s.last.note(err, s.logger, "the seal of the key file fails")
 		if err == nil {
+			s.rest(ctx, trialEvery)
 			pause = lockBackoffMin
 		} else {
-			wait, pause = min(wait, pause), min(2*pause, lockBackoffMax)
+			s.rest(ctx, min(pause, trialEvery))
+			pause = min(2*pause, lockBackoffMax)
+		}
+	}
+}
+
+// rest returns after the pause, after a kick, or when ctx ends. Meanwhile it watches a clear file of
+// zone keys, if one is left.
+func (s *hostSeal) rest(ctx context.Context, pause time.Duration) {
+	for end := time.After(pause); ; {
+		var look <-chan time.Time
+		if isLeft := s.clear.look(ctx, s.env); isLeft {
+			look = time.After(clearFileLook)
 		}
 		select {
-		case <-ctx.Done():
-			return
+		case <-look:
+			continue
+		case <-end:
 		case <-s.wake:
-		case <-time.After(wait):
+		case <-ctx.Done():
 		}
+		return
 	}
 }
 
@@ -109,7 +135,7 @@ func (s *hostSeal) run(ctx context.Context) {
 func (s *hostSeal) check(ctx context.Context) error {
 	if kf := s.node.now().lockedWorker(); kf != nil {
 		if err := s.open(ctx, kf); err != nil {
-			return cannotOpen(kf, err)
+			return cannotOpen(err)
 		}
 	}
 	i := s.node.now().identity
@@ -164,26 +190,21 @@ func (s *hostSeal) try(ctx context.Context, id autolock.Identity) error {
 		return nil
 	}
 	if err := id.HostKey.Check(s.cfg.tpm(ctx)); err != nil {
-		return warden.Hint(warden.Wrap("this worker would stay locked after a restart", err), orReplace(err, id.NodeID))
+		return warden.Hint(warden.Wrap("this worker would stay locked after a restart", err), orReplace(err))
 	}
 	s.tried = time.Now()
 	return nil
 }
 
-func cannotOpen(kf *autolock.KeyFile, err error) error {
-	return warden.Hint(warden.Wrap("this worker cannot open its keys, and keeps trying", err), orReplace(err, kf.NodeID))
+func cannotOpen(err error) error {
+	return warden.Hint(warden.Wrap("this worker cannot open its keys, and keeps trying", err), orReplace(err))
 }
 
 // orReplace returns the hint of err, followed by the way back from a TPM that is lost.
-func orReplace(err error, nodeID string) string {
-	first := warden.HintOf(err)
-	if first == "" {
-		first = "remove the cause"
-	}
-	return first + ". If the TPM is lost for good, run `wardenctl swarm leave --force` here, " +
-		"which stops this node's tasks and deletes its keys, but keeps its volumes. " +
-		"Unless this node also runs on another host, remove its record for good with `wardenctl node rm --force " + nodeID + "` on a manager. " +
-		"Then join again"
+func orReplace(err error) string {
+	return cmp.Or(warden.HintOf(err), "remove the cause") + ". If the TPM is lost for good, run `wardenctl swarm leave --force` here, " +
+		"which stops this node's tasks and deletes its keys, but keeps its volumes. Join again, and confirm the volumes " +
+		"before you remove the former node: `wardenctl status` on a manager prints both commands"
 }
 
 // store gives a worker's key file this host key, or makes the file clear if key is nil. It does
@@ -199,30 +220,56 @@ func (s *hostSeal) store(i *identity, key *autolock.HostKey) error {
 	if s.node.now().identity != i || i.id.Role != ca.RoleWorker {
 		return nil
 	}
-	if key != i.id.HostKey {
-		next := i.id
-		next.HostKey, next.KeyWasClear, next.ZoneKeys = key, key != nil, sensitive.Bytes{}
-		var err error
-		switch {
-		case i.ledger == nil:
-		case key == nil:
-			err = s.dir.writeZoneKeys(i.ledger.Keys())
-		default:
-			next.ZoneKeys = sensitive.New(i.ledger.Keys().Encode())
-			err = s.dir.noteClearKeys(i.ledger.Keys(), "")
-		}
-		if err == nil {
-			err = i.rewriteWorker(next)
-		}
-		if err != nil {
+	if key == nil {
+		return s.unseal(i)
+	}
+	if i.id.HostKey == nil {
+		if err := s.seal(i, key); err != nil {
 			return err
 		}
-		s.logger.Info("changed the seal of the key file", "sealed", key != nil)
 	}
-	if key == nil || i.ledger == nil {
+	if i.ledger == nil {
 		return nil
 	}
 	return durable.RemoveFile(s.dir.file(zoneKeyFile))
+}
+
+// seal seals a clear key file. i.mu is held.
+func (s *hostSeal) seal(i *identity, key *autolock.HostKey) error {
+	next := i.id
+	next.HostKey, next.KeyWasClear = key, true
+	if i.ledger != nil {
+		if err := s.dir.noteClearKeys(i.ledger.Keys(), ""); err != nil {
+			return err
+		}
+		next.ZoneKeys = sensitive.New(i.ledger.Keys().Encode())
+	}
+	if err := i.rewriteWorker(next); err != nil {
+		return err
+	}
+	s.logger.Info("sealed the key file to the TPM")
+	return nil
+}
+
+// unseal makes a sealed key file clear. It first marks the key as clear, because a crash can leave
+// the key in a temporary file while the key file stays sealed. i.mu is held.
+func (s *hostSeal) unseal(i *identity) error {
+	next := i.id
+	next.KeyWasClear = true
+	if err := i.rewrite("marked as clear", next, nil); err != nil {
+		return err
+	}
+	if i.ledger != nil {
+		if err := s.dir.writeZoneKeys(i.ledger.Keys()); err != nil {
+			return err
+		}
+	}
+	next.HostKey, next.KeyWasClear, next.ZoneKeys = nil, false, sensitive.Bytes{}
+	if err := i.rewriteWorker(next); err != nil {
+		return err
+	}
+	s.logger.Warn("stored the node's keys in clear")
+	return nil
 }
 
 // rewriteWorker writes a worker's key file, and wipes the zone keys of the former file. i.mu is
@@ -236,6 +283,9 @@ func (i *identity) rewriteWorker(next autolock.Identity) error {
 	return nil
 }
 
+// failure returns why the key file is not as Config.Seal asks, or why it may not open again, or nil.
+func (s *hostSeal) failure() error { return cmp.Or(s.demotion.get(), s.last.get()) }
+
 // describe returns what the node says about its seal, or nil if it has none and needs none.
 func (s *hostSeal) describe(i *identity) *api.KeySeal {
 	if i == nil {
@@ -245,11 +295,9 @@ func (s *hostSeal) describe(i *identity) *api.KeySeal {
 	if !id.IsSealedWorker() && s.cfg.Seal != SealTPM {
 		return nil
 	}
-	if id.Role == ca.RoleManager {
-		return &api.KeySeal{Sealed: id.HostKey != nil && s.cfg.UnlockProgram == ""}
-	}
-	seal := &api.KeySeal{Sealed: id.HostKey != nil, KeyWasClear: id.KeyWasClear}
-	if err := s.last.get(); err != nil {
+	usesProgram := id.Role == ca.RoleManager && s.cfg.UnlockProgram != ""
+	seal := &api.KeySeal{Sealed: id.HostKey != nil && !usesProgram, KeyWasClear: id.KeyWasClear}
+	if err := s.failure(); err != nil {
 		seal.Failure = agent.OneLine(err.Error())
 	}
 	if seal.Sealed && i.ledger != nil {
@@ -269,7 +317,7 @@ func (s *hostSeal) notes(i *identity) (notes []string) {
 		notes = append(notes, "older copies of its disk have zone key "+id+" in clear: seal all nodes of the zone, and then see `wardenctl zone rotate-key --help`")
 	}
 	if path := seal.GetClearKeyFile(); path != "" {
-		notes = append(notes, path+" has zone keys in clear: delete that file")
+		notes = append(notes, path+" has zone keys in clear: check that an owner of the zone has a copy, and then delete the file")
 	}
 	return notes
 }

@@ -20,7 +20,7 @@ import (
 )
 
 // clearKeysFile has a line for the ID of each zone key that was on this host's disk in clear, and
-// for each file that such a key came from. It outlasts a leave, as copies of the disk do. It serves
+// for each file that such a key came from. It outlasts a leave without --unguard, because copies of the disk still have the keys. It serves
 // only for advice, so nothing authenticates it.
 const clearKeysFile = "guard/clear-keys"
 
@@ -73,8 +73,9 @@ func (c *clearKeys) look(ctx context.Context, e env) (isLeft bool) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	var left string
+	lines := e.dir.readClearKeys()
 	// A node that an older version has joined has no line for the file of --guard-key.
-	for _, path := range append(e.dir.readClearKeys(), e.cfg.GuardKeyFile) {
+	for _, path := range append(slices.Clip(lines), e.cfg.GuardKeyFile) {
 		if !filepath.IsAbs(path) {
 			continue
 		}
@@ -84,7 +85,6 @@ func (c *clearKeys) look(ctx context.Context, e env) (isLeft bool) {
 		}
 		clear(text)
 	}
-	lines := e.dir.readClearKeys()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lines, c.file = lines, agent.OneLine(left)

@@ -38,6 +38,9 @@ func (h *guardedHost) restart(seal string) {
 	h.d = newDaemon(h.t.Context(), h.cfg)
 	h.t.Cleanup(h.d.halt)
 	h.check(h.d.load())
+	if kf := h.d.node.now().lockedWorker(); kf != nil { // The TPM was slow.
+		h.check(h.d.seal.open(h.t.Context(), kf))
+	}
 }
 
 func (h *guardedHost) renew() error {
@@ -73,7 +76,7 @@ func TestACrashInEachRewriteOfASealedFileLosesNothing(t *testing.T) {
 	} {
 		for crashAt, crashed := 0, true; crashed; crashAt++ {
 			h.restart(rewrite.before)
-			h.check(check())
+			h.check(errors.Join(check(), h.renew()))
 			h.restart(rewrite.after)
 			steps := 0
 			undo := durable.SetFault(func(string) error {
@@ -89,6 +92,9 @@ func TestACrashInEachRewriteOfASealedFileLosesNothing(t *testing.T) {
 			}
 
 			h.restart(rewrite.after)
+			if id, _ := h.d.node.now().identity.now(); id.IsSealedWorker() && h.clearFiles() != nil && !id.KeyWasClear {
+				t.Fatalf("a crash at step %d of %s leaves %q in clear, but the node would not replace its key", crashAt, rewrite.name, h.clearFiles())
+			}
 			h.check(check())
 			var wantClear []string
 			if rewrite.after == SealOff {
@@ -165,7 +171,8 @@ func TestAWorkerOutlastsItsTPM(t *testing.T) {
 	_, leave := h.local.Leave(t.Context(), &api.LeaveRequest{})
 	_, remove := h.local.RemoveLocalVolume(t.Context(), &api.RemoveLocalVolumeRequest{Name: "data"})
 	_, setKeys := h.local.SetGuard(t.Context(), &api.GuardSettings{Keys: h.zone.Keys.Encode()})
-	for _, err := range []error{unlock, leave, remove, setKeys} {
+	_, unguard := h.local.Leave(t.Context(), &api.LeaveRequest{Unguard: true})
+	for _, err := range []error{unlock, leave, unguard, remove, setKeys} {
 		if code(err) != warden.CodeLocked || !strings.Contains(err.Error(), "this worker is locked") {
 			t.Errorf("a call to a locked worker = %v, want [locked]", err)
 		}
@@ -201,6 +208,9 @@ func TestAFailingTPMLeadsToNoClearKey(t *testing.T) {
 	err := h.d.install(&api.InstallRequest{Chain: chain, Role: api.Role_ROLE_WORKER})
 	if !strings.Contains(warden.HintOf(err), "WARDEN_SEAL=off") || exists(h.path(keyFile)) {
 		t.Errorf("a demotion = %v, want a refusal with a hint, and no key file", err)
+	}
+	if seal := h.d.report.describe().Seal; !strings.Contains(seal.Failure, "becoming a worker") {
+		t.Errorf("the manager reports %v, want the cause", seal)
 	}
 
 	h.becomeWorker(h.pki.node(t, h.id, ca.RoleWorker))

@@ -76,7 +76,7 @@ func (rep *reporter) troubles() []error {
 		disk = rep.shortDisk()
 	}
 	all := append([]error{cannotWrite, port, pending, connection, search, expired, disk, lock, docker, charter, rep.finder.registered.get(),
-		rep.seal.last.get()}, rep.dir.auditTroubles(m)...)
+		rep.seal.failure()}, rep.dir.auditTroubles(m)...)
 	return slices.DeleteFunc(all, func(err error) bool { return err == nil })
 }
 

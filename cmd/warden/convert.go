@@ -134,7 +134,7 @@ func (c *conversion) run(ctx context.Context) (err error) {
 				"see why with `systemctl status warden`")
 		}
 		fmt.Fprintf(out, "The daemon runs as %s.\n", name)
-		if info.GetState() == daemon.StateLocked && info.GetRole() != api.Role_ROLE_WORKER {
+		if info.GetState() == daemon.StateLocked {
 			fmt.Fprintln(out, "It is locked. Unless it unlocks itself, run: wardenctl swarm unlock")
 		}
 		return nil
