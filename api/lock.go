@@ -42,8 +42,8 @@ func (s *KeyShares) Check(keyID string) error {
 	return nil
 }
 
-// IsLockedWorker reports whether the daemon is a sealed worker that waits for its TPM. No unlock key
-// opens such a node.
+// IsLockedWorker reports whether the daemon is a sealed worker that waits for its TPM. No unlock
+// key opens such a node.
 func (r *InfoReply) IsLockedWorker() bool {
 	return r.GetState() == "locked" && r.GetRole() == Role_ROLE_WORKER
 }

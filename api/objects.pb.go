@@ -3213,7 +3213,8 @@ type KeySeal struct {
 	ClearZoneKey string `protobuf:"bytes,3,opt,name=clear_zone_key,json=clearZoneKey,proto3" json:"clear_zone_key,omitempty"`
 	// A file on the host that still has zone keys in clear.
 	ClearKeyFile string `protobuf:"bytes,4,opt,name=clear_key_file,json=clearKeyFile,proto3" json:"clear_key_file,omitempty"`
-	// Why a worker could not seal its key file, or why its TPM failed the last trial.
+	// Why a worker or a demoted manager could not seal its key file, or why a worker's TPM failed the
+	// last trial.
 	Failure       string `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -11,7 +11,7 @@
 //
 // For automatic unlock, the file has a second box, which is sealed to a [HostKey]. The private half
 // of that key is in the file too, wrapped by a program (package autolock/program) or a TPM. A
-// sealed worker's file has only such a box.
+// sealed worker's file has only the box for its host key.
 //
 // The package does not verify certificate chains (package ca does) and does not open logs. It does
 // not choose the recipient, which must come from sealed state and never from an unencrypted file.

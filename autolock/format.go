@@ -30,8 +30,8 @@ import (
 // files. The file of a guarded node has version 3 and the blocks of version 1. Older daemons must
 // refuse that file, because they would obey the managers.
 //
-// The file of a sealed worker has version 4. Its only box is that for the host key, and has the zone
-// keys in the place of the DEK.
+// The file of a sealed worker has version 4. Its only box is that for the host key, and has the
+// zone keys in the place of the DEK.
 const (
 	blockHeader = "WARDEN KEY FILE"
 	blockCert   = "CERTIFICATE"

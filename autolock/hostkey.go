@@ -11,8 +11,8 @@ import (
 // HostKey is an X25519 key pair with which one node opens its own key file. The private half exists
 // only in wrapped form, so a HostKey holds no secret. It is immutable.
 //
-// A manager's host key must be replaced together with the DEK. Otherwise whoever has unwrapped the host key
-// of an old disk image could open later key files.
+// A manager's host key must be replaced together with the DEK. Otherwise whoever has unwrapped the
+// host key of an old disk image could open later key files.
 type HostKey struct {
 	recipient Recipient
 	wrapped   []byte

@@ -46,8 +46,9 @@ type Identity struct {
 	// Guarded is set for a node of a guarded zone, which is always a worker.
 	Guarded bool
 
-	// Only the file of a sealed worker stores these two fields. ZoneKeys is the content of a guarded
-	// node's zone key file. KeyWasClear says that an earlier file had the same Key in clear.
+	// Only the file of a sealed worker stores these two fields. ZoneKeys is the content of a
+	// guarded node's zone key file. KeyWasClear says that an earlier file had the same Key in
+	// clear.
 	ZoneKeys    sensitive.Bytes
 	KeyWasClear bool
 }
@@ -62,7 +63,8 @@ type KeyFile struct {
 	Chain                   [][]byte
 	Locked                  bool
 	Guarded                 bool
-	KeyID                   string // ID of the unlock key that opens the file; "" unless a manager is Locked
+	// ID of the unlock key that opens the file; "" unless a manager is Locked
+	KeyID string
 
 	path      string    // for messages; "" if it was not read from a file
 	identity  Identity  // lacks its keys if Locked
@@ -227,8 +229,8 @@ func seal(bound, nodeKey, dek []byte, to Recipient) ([]byte, error) {
 //
 // A host key adds a last field with its public half and the SHA-256 of its wrapped half. Without
 // that field, whoever can write to the disk could plant a host key, and the next renewal would seal
-// the DEK to it. For a sealed worker, the host key is also the recipient, and one more field has the
-// headers of version 4.
+// the DEK to it. For a sealed worker, the host key is also the recipient, and one more field has
+// the headers of version 4.
 func binding(id Identity, to Recipient) []byte {
 	fields := [][]byte{[]byte("warden key file 1: node key and DEK"), []byte(id.ClusterID), []byte(id.NodeID), []byte(id.Role), []byte(to.KeyID()), to[:]}
 	if id.LockGeneration != 0 || id.DEKGeneration != 0 {

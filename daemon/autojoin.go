@@ -39,7 +39,8 @@ type autoJoiner struct {
 	op    *sync.Mutex // Daemon.op
 	guard *hostGuard
 	enter func(*api.JoinGrant, crypto.Signer, *joinGuard, *autolock.HostKey) error // Daemon.enter
-	last  outcome                                                                  // of the last attempt
+	// of the last attempt
+	last outcome
 }
 
 // allowed reports whether the node has a token file, and has never been in a cluster.

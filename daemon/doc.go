@@ -19,11 +19,11 @@
 //   - identity/node.key: version, cluster, node, role, the chain and a checksum. On a manager, the
 //     last key rotation that it has followed. With autolock, the unlock key's ID and public half.
 //     With automatic unlock, the host key's public half, and its private half as the program
-//     wrapped it. On a sealed worker, its host key in the same form, whether the node is guarded, and
-//     whether its present key was once stored in clear. On any other worker, and on a manager without autolock, the private key
-//     and any DEK.
-//   - identity/zone.key: the zone keys of a guarded node that is not sealed. An eviction and a leave
-//     delete it.
+//     wrapped it. On a sealed worker, its host key in the same form, whether the node is guarded,
+//     and whether its present key was once stored in clear. On any other worker, and on a manager
+//     without autolock, the private key and any DEK.
+//   - identity/zone.key: the zone keys of a guarded node that is not sealed. An eviction and a
+//     leave delete it.
 //   - identity/unlock-shares: the unlock key's ID, the threshold, and the SHA-256 of each share.
 //   - identity/handovers: a manager's last public keys, and when each was replaced.
 //   - identity/reconnect.json: addresses that the node has not accepted yet, and when the last one
@@ -38,9 +38,9 @@
 //   - identity/address.json: the values of --advertise, --listen and --listen-addr, and addresses
 //     of the host.
 //   - guard/, until a leave with --unguard: pin (the zone and each pin that the host was given),
-//     join-pins (the pins of repeated joins), clear-keys (the IDs of zone keys that were on the disk
-//     in clear, and the paths of their files), and ledger/ (the chain, the records of the node's
-//     tasks, and the zone's signed specs with their commands and environments).
+//     join-pins (the pins of repeated joins), clear-keys (the IDs of zone keys that were on the
+//     disk in clear, and the paths of their files), and ledger/ (the chain, the records of the
+//     node's tasks, and the zone's signed specs with their commands and environments).
 //   - raft/log.db: format, cluster and node; names of buckets; index, term and size of each entry;
 //     names and sizes of raft's stable values. All values are encrypted.
 //   - raft/log.journal: the size of each recent append, and a count of the writes to log.db.

@@ -156,8 +156,8 @@ func (p pins) checkKeys(keys *guard.Keys) error {
 			"with `wardenctl swarm leave --unguard`")
 }
 
-// store checks the grant against g, and stores the pin and the keys. The keys of a sealed node go into
-// id instead.
+// store checks the grant against g, and stores the pin and the keys. The keys of a sealed node go
+// into id instead.
 func (h *hostGuard) store(g *joinGuard, grant *api.JoinGrant, id *autolock.Identity) error {
 	p, err := h.pinsFor(g)
 	if err != nil || g == nil {

@@ -34,8 +34,8 @@ func unboxToken(device tpm.Device, boxes []byte) (tokens.Token, error) {
 // unboxPause is the least time between two attempts of the TPM to open the same token file.
 const unboxPause = 5 * time.Second
 
-// tokenFile is a file with a join token or a box of one. It may be read often, because the TPM opens
-// each content only once.
+// tokenFile is a file with a join token or a box of one. It may be read often, because the TPM
+// opens each content only once.
 type tokenFile struct {
 	path string
 	tpm  tpm.Device
@@ -73,8 +73,9 @@ var (
 	tokenPattern   = lazy.Regexp(`(WDN[A-Z]{3}|SWMTKN)-[0-9A-Za-z-]+`)
 )
 
-// findToken returns the one join token in a text. The text may have other words, such as comments or
-// all that `wardenctl swarm join-token` prints. hint is for a text with no token or several. Pure.
+// findToken returns the one join token in a text. The text may have other words, such as comments
+// or all that `wardenctl swarm join-token` prints. hint is for a text with no token or several.
+// Pure.
 func findToken(text []byte, hint string) (tokens.Token, error) {
 	found := slices.Compact(tokenPattern().FindAllString(commentPattern().ReplaceAllString(string(text), ""), -1))
 	switch len(found) {

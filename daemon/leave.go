@@ -84,8 +84,8 @@ func (d *Daemon) leave(ctx context.Context, r *api.LeaveRequest) (*api.LeaveRepl
 }
 
 // afterLeaving returns warnings that tell the operator what remains to be done after this node has
-// left. m is set if the node runs a manager. told reports whether the leader knows that the node has
-// left.
+// left. m is set if the node runs a manager. told reports whether the leader knows that the node
+// has left.
 func afterLeaving(nodeID string, isLockedManager bool, m *manager.Manager, told bool) []string {
 	if m != nil && len(m.Managers().GetManagers()) == 1 {
 		return []string{"this was the only manager, so the cluster no longer exists: run `wardenctl swarm leave` on each of its workers, " +

@@ -49,8 +49,8 @@ func (c Config) newWorkerKey(ctx context.Context) (*autolock.HostKey, error) {
 // hostSeal seals the key file of a worker to the host's TPM, and opens that file at a start. A
 // manager's key file follows the cluster's lock instead.
 //
-// A worker writes its key file with only the public half of its host key. So renewals never wait for
-// the TPM, and a failure of the TPM never leads to a clear file.
+// A worker writes its key file with only the public half of its host key. So renewals never wait
+// for the TPM, and a failure of the TPM never leads to a clear file.
 type hostSeal struct {
 	env
 	op *sync.Mutex // Daemon.op
@@ -112,8 +112,8 @@ func (s *hostSeal) run(ctx context.Context) {
 	}
 }
 
-// rest returns after the pause, after a kick, or when ctx ends. Meanwhile it watches a clear file of
-// zone keys, if one is left.
+// rest returns after the pause, after a kick, or when ctx ends. Meanwhile it watches a clear file
+// of zone keys, if one is left.
 func (s *hostSeal) rest(ctx context.Context, pause time.Duration) {
 	for end := time.After(pause); ; {
 		var look <-chan time.Time
@@ -210,8 +210,8 @@ func orReplace(err error) string {
 // store gives a worker's key file this host key, or makes the file clear if key is nil. It does
 // nothing if the node has left or was promoted meanwhile.
 //
-// A sealed file has the zone keys, and a clear one needs zoneKeyFile. That file is therefore written
-// first and removed last, and a crash at any point loses no key.
+// A sealed file has the zone keys, and a clear one needs zoneKeyFile. That file is therefore
+// written first and removed last, and a crash at any point loses no key.
 func (s *hostSeal) store(i *identity, key *autolock.HostKey) error {
 	s.op.Lock()
 	defer s.op.Unlock()
@@ -283,7 +283,8 @@ func (i *identity) rewriteWorker(next autolock.Identity) error {
 	return nil
 }
 
-// failure returns why the key file is not as Config.Seal asks, or why it may not open again, or nil.
+// failure returns why the key file is not as Config.Seal asks, or why it may not open again, or
+// nil.
 func (s *hostSeal) failure() error { return cmp.Or(s.demotion.get(), s.last.get()) }
 
 // describe returns what the node says about its seal, or nil if it has none and needs none.

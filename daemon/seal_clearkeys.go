@@ -20,8 +20,8 @@ import (
 )
 
 // clearKeysFile has a line for the ID of each zone key that was on this host's disk in clear, and
-// for each file that such a key came from. It outlasts a leave without --unguard, because copies of the disk still have the keys. It serves
-// only for advice, so nothing authenticates it.
+// for each file that such a key came from. It outlasts a leave without --unguard, because copies of
+// the disk still have the keys. It serves only for advice, so nothing authenticates it.
 const clearKeysFile = "guard/clear-keys"
 
 func (s stateDir) readClearKeys() []string {

@@ -86,7 +86,8 @@ the socket of a Docker Engine on this machine (unix:///path). HTTPS_PROXY and NO
 	f.StringVar(&o.logTLSDir, "log-tls-dir", settingsDir+"/log-tls",
 		"folder that may have a subfolder HOST:PORT for each syslog server, with ca.pem, and with cert.pem and key.pem for this node")
 	f.StringVar(&o.unlockProgram, "unlock-program", "", "absolute path of a program with which this manager unlocks itself if the cluster allows that, such as /usr/lib/warden/unlock-tpm2 (default: none)")
-	f.StringVar(&o.seal, "seal", "", "tpm seals a worker's keys to this host's TPM, and lets a manager unlock itself with it if the cluster allows that; off stores a worker's keys in clear (default: leave the key file as it is)")
+	f.StringVar(&o.seal, "seal", "", "tpm or off. With tpm, a worker seals its keys to the TPM, and a manager unlocks itself "+
+		"if the cluster allows that. With off, a worker stores its keys in clear (default: leave the key file as it is)")
 	f.StringVar(&o.tpmDevice, "tpm2-device", tpm.DefaultDevice, "TPM for --seal, and for tokens and zone keys from \"wardenctl seal\"")
 	f.StringVar(&o.metrics, "metrics", "", "address[:port] that serves metrics for Prometheus; a port alone means loopback (default: off)")
 	f.StringVar(&o.crl, "crl", "", "address[:port] where a manager serves revocation lists for programs outside the cluster, as /issuing.crl, /root.crl and /company.crl; a port alone means loopback (default: off)")

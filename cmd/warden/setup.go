@@ -42,10 +42,11 @@ You can repeat the command. A host that has joined needs no token, and a manager
 differs from your arguments, the last line is "This host is set up." or "Nothing changed."
 
 # TPM
-With --seal tpm, a worker seals its keys to its TPM, so that a copy of its disk is no node. A manager uses the TPM to unlock itself, if
-the cluster allows that. The command tries the TPM before it changes anything. --seal off stores a worker's keys in clear again.
+With --seal tpm, a worker seals its keys to its TPM, so that a copy of its disk cannot act as the node. A manager uses the TPM to
+unlock itself, if the cluster allows that. The command tries the TPM before it changes anything.
+--seal off stores a worker's keys in clear again.
 
-The token and the zone key may be the output of "wardenctl seal", with or without --seal.`,
+The token and the zone key may be the output of "wardenctl seal". The host opens them with its TPM, even without --seal tpm.`,
 		Example: `  warden setup --first manager
   wardenctl swarm join-token --uses 1 manager | ssh m2 warden setup manager
   warden setup --seal tpm --token-file w7.token worker 10.0.0.1

@@ -134,10 +134,12 @@ func (s *setup) readGuard(ctx context.Context) (*api.GuardSettings, error) {
 		return settings, warden.Wrap("reading --guard-key", err)
 	}
 	path, _ := filepath.Abs(s.guard.keyFile)
-	path, _ = filepath.EvalSymlinks(path) // Such a link as /dev/stdin means another file to the daemon.
+	// Such a link as /dev/stdin means another file to the daemon.
+	path, _ = filepath.EvalSymlinks(path)
 	settings.KeyFile = strings.ToValidUTF8(path, "?")
 	if cmp.Or(s.seal, sealIn(s.inForce())) == daemon.SealTPM {
-		s.warn(s.guard.keyFile + " has the zone key in clear, and stays on this host. Delete it once the host has joined. " +
+		s.warn(s.guard.keyFile + " has the zone key in clear, and stays on this host. " +
+			"Once the host has joined, check that an owner of the zone has a copy, and delete the file. " +
 			"A file from `wardenctl seal` keeps the key off the disk")
 	}
 	return settings, nil

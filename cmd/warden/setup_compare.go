@@ -88,7 +88,8 @@ func (s *setup) compareGuard(ctx context.Context) {
 	settings, _ := s.readGuard(ctx) // The admin may delete the file after the join.
 	defer clear(settings.GetKeys())
 	keys, err := guard.ParseKeys(settings.GetKeys())
-	if err != nil || s.daemon.GetState() == daemon.StateLocked { // A locked worker cannot read its zone keys.
+	// A locked worker cannot read its zone keys.
+	if err != nil || s.daemon.GetState() == daemon.StateLocked {
 		return
 	}
 	if newest := guard.KeyID(keys.Public()); !slices.Contains(have.GetKeyIds(), newest) {

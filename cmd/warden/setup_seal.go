@@ -44,7 +44,8 @@ func readBoxesOr(ctx context.Context, path string, limit int) ([]byte, error) {
 	return textfile.Read(ctx, path, limit)
 }
 
-// unbox is tpm.Device.Unbox. A member only compares the content, so it goes on without it.
+// unbox is tpm.Device.Unbox. A host that has joined needs the content only for a comparison, so a
+// failure there is only a warning.
 func (s *setup) unbox(ctx context.Context, what string, text []byte) ([]byte, error) {
 	content, err := s.device(ctx).Unbox(text)
 	if err != nil && s.member != nil {
@@ -96,7 +97,7 @@ func (s *setup) grantTPM(context.Context) error {
 	return nil
 }
 
-// checkDaemonSeals keeps a new host from a daemon that would store its keys in clear.
+// checkDaemonSeals refuses to join a new host if its daemon would ignore WARDEN_SEAL=tpm.
 func (s *setup) checkDaemonSeals(context.Context) error {
 	d := s.daemon
 	lacksSetting := d.variables != nil && cmp.Or(sealIn(d.flags), sealIn(d.variables)) != daemon.SealTPM

@@ -41,7 +41,8 @@ func TestBoxesReachTheDaemon(t *testing.T) {
 		t.Fatal(err)
 	}
 	clearKey := string(keys.Encode())
-	boxes := strings.Repeat("# w1.pem\nWDNBOX-1-p256-0123456789abcdef-AAAA\n", 2000) // more than a key file may have
+	// more than a key file may have
+	boxes := strings.Repeat("# w1.pem\nWDNBOX-1-p256-0123456789abcdef-AAAA\n", 2000)
 	files := map[string]string{"boxes": boxes, "key": clearKey, "mixed": clearKey + "WDNBOX-1-a", "large": strings.Repeat("x", len(boxes))}
 	for name, content := range files {
 		if err := os.WriteFile(name, []byte(content), 0o600); err != nil {

@@ -49,7 +49,7 @@ wardenctl seal --tpm w1.pem <pci.key >key`, "")
 	w1.wants(setup+"--seal off; ! "+isSealed, "(?s)Restarted.*keys are not sealed.*This host is set up")
 	w1.wants(setup+"--seal tpm --guard-key pci.key", "(?s)Restarted.*pci.key has the zone key in clear.*keys are sealed.*"+changed)
 
-	t.Log("A failing TPM fails no repetition, and setup does not lock the worker by a restart.")
+	t.Log("If the TPM fails, a repeated setup only warns. It does not restart the daemon, which would lock the worker.")
 	workersTPM.Kill()
 	w1.wants(setup+"--seal tpm <token", "(?s)TPM fails.*"+same)
 	w1.wants("! "+setup+"--seal off; tail -1 /etc/warden/environment", "WARDEN_SEAL=tpm\n$")

@@ -24,7 +24,8 @@ func TestSealed(t *testing.T) {
 	// The guest has no udev. These are the owner and the mode that Debian's rule gives the device.
 	c.run("mknod -m 660 /dev/tpmrm0 c $(tr : ' ' </sys/class/tpmrm/tpmrm0/dev); chown tss:tss /dev/tpmrm0")
 	c.run("ip link add eth0 up type veth; ip link set veth0 up; ip addr add " + address + "/24 dev eth0")
-	// This test restarts the daemon more often than systemd allows. The installation reloads systemd.
+	// This test restarts the daemon more often than systemd allows. The installation reloads
+	// systemd.
 	c.run(`printf '[Manager]\nDefaultStartLimitIntervalSec=0\n' >/etc/systemd/system.conf`)
 	// dpkg and Debian's helpers are slow in qemu. The package comes unpacked, and its script gets
 	// the argument that rpm gives.

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/google/go-tpm/tpm2"
@@ -154,7 +155,8 @@ func activate(t transport.TPM, endorsement tpm2.NamedHandle, b *box) ([]byte, er
 		return nil, err
 	}
 	defer flush(t, loaded.ObjectHandle)
-	// The policy of an endorsement key asks for the endorsement password, which is empty by default.
+	// The policy of an endorsement key asks for the endorsement password, which is empty by
+	// default.
 	session, _, err := tpm2.PolicySession(t, tpm2.TPMAlgSHA256, 16)
 	if err != nil {
 		return nil, err
@@ -252,9 +254,11 @@ func explain(err error) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return because(warden.CodeUnavailable, "the device does not exist",
 			"enable the TPM 2 in the firmware, give the virtual machine one, or name another device in "+DeviceVariable)
+	case errors.Is(err, syscall.EPERM):
+		return because(warden.CodePermissions, "the daemon's unit or container forbids the device", "add DeviceAllow=char-tpm to the unit, or give the container the device")
 	case errors.Is(err, fs.ErrPermission):
 		return because(warden.CodePermissions, "this user may not open the device",
-			"run the command as root, or use the group tss, which has full control of the TPM. "+
+			"run the command as root, or add this user to the group tss, which has full control of the TPM. "+
 				"For a manager without root, run `usermod -aG tss warden-manager`, and restart the daemon")
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return because(warden.CodeTimeout, "it does not answer", "see the kernel's log")

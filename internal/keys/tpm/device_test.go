@@ -145,8 +145,8 @@ func TestAFailureNamesItsCause(t *testing.T) {
 	}
 }
 
-// The test fails after a change of the format, the anchor or a template, which would lock all sealed
-// nodes. testdata has a box, and the state of the emulator that it was made for.
+// The test fails after a change of the format, the anchor or a template, which would lock all
+// sealed nodes. testdata has a box, and the state of the emulator that it was made for.
 func TestAStoredBoxStillOpens(t *testing.T) {
 	t.Parallel()
 	m := swtpm.New(t)

@@ -145,7 +145,8 @@ func clearKeyFile(d *cli.Daemon, path string, keys []byte) string {
 		return ""
 	}
 	path, _ = filepath.Abs(path)
-	path, _ = filepath.EvalSymlinks(path) // Such a link as /dev/stdin means another file to the daemon.
+	// Such a link as /dev/stdin means another file to the daemon.
+	path, _ = filepath.EvalSymlinks(path)
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || !utf8.ValidString(path) {
 		return ""
 	}
@@ -236,7 +237,7 @@ func reportGuard(ctx context.Context, c *cli.Run, d *cli.Daemon, settings *api.G
 func hostEntryText(g *api.HostGuard) string {
 	switch r := g.GetReport(); {
 	case r == nil:
-		return "none outside a cluster"
+		return "none outside a cluster, or while the node is locked"
 	case r.Length == 0:
 		return "none yet"
 	default:
