@@ -22,7 +22,7 @@ import (
 //	PRIVATE KEY              if not sealed: the node key as PKCS #8
 //	WARDEN DEK               if not sealed, on managers: a Tink keyset; headers Cluster and Node
 //	WARDEN SEALED IDENTITY   if sealed: an anonymous box with the node key and the DEK
-//	WARDEN HOST KEY          in versions 2 and 4: 32 bytes of public key, then the wrapped private key
+//	WARDEN HOST KEY          in versions 2 and 4: 32 bytes of public key, then the wrapped half
 //	WARDEN SEALED IDENTITY   in versions 2 and 4: the keys in a box for the host key
 //	WARDEN DIGEST            SHA-256 of all preceding bytes; detects damage, but not tampering
 //
