@@ -6523,7 +6523,8 @@ func (x *RefusalCount) GetCount() uint64 {
 
 type RenewalCount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of "age", "expired", "unfinished", "role", "zone", "issuer", "dek", "ttl", "sealed" and "other".
+	// One of "age", "expired", "unfinished", "role", "zone", "issuer", "dek", "ttl", "sealed" and
+	// "other".
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	// "ok" or an error code.
 	Result        string `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
