@@ -21,7 +21,7 @@ const hintUnlockByHand = "run `wardenctl swarm unlock`"
 // The reasons why a manager with a working unlock program stays locked.
 var (
 	errForbidden = warden.Hint(warden.Errorf(warden.CodeDenied, "", "the cluster has forbidden automatic unlock while this manager was down"), hintUnlockByHand)
-	errNoHostKey = warden.Hint(warden.Errorf(warden.CodeLocked, "", "its key file has no host key, because the cluster forbids automatic unlock or the unlock program has not wrapped one yet"), hintUnlockByHand)
+	errNoHostKey = warden.Hint(warden.Errorf(warden.CodeLocked, "", "its key file has no host key, because the cluster forbids automatic unlock or its TPM or unlock program has not wrapped one yet"), hintUnlockByHand)
 )
 
 // withTPM stands for the host's TPM in the place of an unlock program.

@@ -113,7 +113,7 @@ func writePinFile(path, zone string, all []guard.Hash) error {
 }
 
 func (s stateDir) writeZoneKeys(keys *guard.Keys) error {
-	if err := s.noteClearKeys(keys, ""); err != nil {
+	if err := s.noteClearKeys(keys.IDs()...); err != nil {
 		return err
 	}
 	data := keys.Encode()

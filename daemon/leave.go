@@ -119,5 +119,6 @@ func (d *Daemon) volumesLeft(clusterID string) []string {
 	if len(names) > shown {
 		names = append(names[:shown], fmt.Sprintf("and %d more", len(names)-shown))
 	}
-	return []string{"this host keeps the data of its volumes, and the tasks that need them wait until you remove the node: " + strings.Join(names, ", ")}
+	return []string{"this host keeps the data of its volumes, and the tasks that need them wait until you remove the node: " + strings.Join(names, ", ") +
+		". To go on with this data, join again, and confirm the volumes before you remove the former node"}
 }

@@ -204,7 +204,7 @@ func cannotOpen(err error) error {
 func orReplace(err error) string {
 	return cmp.Or(warden.HintOf(err), "remove the cause") + ". If the TPM is lost for good, run `wardenctl swarm leave --force` here, " +
 		"which stops this node's tasks and deletes its keys, but keeps its volumes. Join again, and confirm the volumes " +
-		"before you remove the former node: `wardenctl status` on a manager prints both commands"
+		"before you remove the former node. `wardenctl status` on a manager says how to confirm them"
 }
 
 // store gives a worker's key file this host key, or makes the file clear if key is nil. It does
@@ -239,7 +239,7 @@ func (s *hostSeal) seal(i *identity, key *autolock.HostKey) error {
 	next := i.id
 	next.HostKey, next.KeyWasClear = key, true
 	if i.ledger != nil {
-		if err := s.dir.noteClearKeys(i.ledger.Keys(), ""); err != nil {
+		if err := s.dir.noteClearKeys(i.ledger.Keys().IDs()...); err != nil {
 			return err
 		}
 		next.ZoneKeys = sensitive.New(i.ledger.Keys().Encode())

@@ -29,13 +29,12 @@ func (s stateDir) readClearKeys() []string {
 	return strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })
 }
 
-// noteClearKeys records that the keys were on the disk in clear. file is where, or "" for
-// zoneKeyFile.
-func (s stateDir) noteClearKeys(keys *guard.Keys, file string) error {
+// noteClearKeys adds the IDs of keys, or the path of a file, to clearKeysFile.
+func (s stateDir) noteClearKeys(added ...string) error {
 	old := s.readClearKeys()
 	lines := slices.Clone(old)
-	for _, line := range append(keys.IDs(), file) {
-		if line != "" && !slices.Contains(lines, line) {
+	for _, line := range added {
+		if !slices.Contains(lines, line) {
 			lines = append(lines, line)
 		}
 	}
@@ -45,14 +44,18 @@ func (s stateDir) noteClearKeys(keys *guard.Keys, file string) error {
 	return durable.WriteFile(s.file(clearKeysFile), []byte(strings.Join(lines, "\n")+"\n"), 0o600)
 }
 
-// noteKeyFile calls noteClearKeys if the keys came from a clear file on a disk of this host.
+// noteKeyFile records the clear file on this host that the keys came from, if there is one. It
+// records the keys too, unless that file is only in memory.
 func (s stateDir) noteKeyFile(keys *guard.Keys, file string) error {
 	var fs unix.Statfs_t
 	isPath := filepath.IsAbs(file) && warden.CheckText("", file, unix.PathMax) == nil
-	if !isPath || unix.Statfs(file, &fs) != nil || fs.Type == unix.TMPFS_MAGIC || fs.Type == unix.RAMFS_MAGIC {
+	if !isPath || unix.Statfs(file, &fs) != nil {
 		return nil
 	}
-	return s.noteClearKeys(keys, file)
+	if fs.Type == unix.TMPFS_MAGIC || fs.Type == unix.RAMFS_MAGIC {
+		return s.noteClearKeys(file)
+	}
+	return s.noteClearKeys(append(keys.IDs(), file)...)
 }
 
 // clearKeys holds what a sealed node last found out about its clear zone keys. A report never reads

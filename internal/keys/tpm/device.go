@@ -27,6 +27,9 @@ const (
 
 	// timeout bounds one use of a TPM. It leaves a slow chip time to derive an RSA key.
 	timeout = 2 * time.Minute
+	// grace lets a cancelled call free its handles. Without the kernel's resource manager, the
+	// handles of a process that exits would fill the TPM.
+	grace = time.Second
 )
 
 // Path returns the device or Unix socket that a value of DeviceVariable stands for. Like systemd,
@@ -49,7 +52,8 @@ type Device struct {
 	path string
 }
 
-// New returns the TPM that a value of DeviceVariable names. When ctx ends, all calls return.
+// New returns the TPM that a value of DeviceVariable names. When ctx ends, all calls return within
+// a second.
 func New(ctx context.Context, value string) Device { return Device{ctx, Path(value)} }
 
 // Key returns the endorsement key: the P-256 key, or the RSA key of a TPM that lacks that curve.
@@ -217,7 +221,11 @@ func use[T any](d Device, f func(transport.TPM) (T, error)) (T, error) {
 	select {
 	case r = <-done:
 	case <-ctx.Done():
-		r.err = os.ErrDeadlineExceeded
+		select {
+		case r = <-done:
+		case <-time.After(grace):
+			r.err = os.ErrDeadlineExceeded
+		}
 	}
 	return r.value, warden.Wrap("using the TPM "+d.path, explain(r.err))
 }

@@ -67,6 +67,7 @@ const keyRoomLow = 6
 
 const rotatedSteps = `%[2]s has a new key, which zone %[1]s does not use yet. Next steps:
   1. Copy the file to each node, but never through a manager, and run there: wardenctl swarm guard --key FILE
+     For a node that is sealed to its TPM, copy the output of "wardenctl seal" instead, so that the key is never on its disk.
   2. Sign the new key as an owner, and commit the guard folder: wardenctl zone update --key %[2]s %[1]s
   3. Check that all nodes have the key and the entry: wardenctl zone verify %[1]s
   4. Give each secret a new value: wardenctl secret rotate NAME FILE
