@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"syscall"
 	"testing"
 	"time"
@@ -18,8 +19,9 @@ type TPM struct {
 	// Socket is a value for --tpm2-device.
 	Socket string
 
-	t   testing.TB
-	cmd *exec.Cmd // nil while the TPM has no power
+	t     testing.TB
+	cmd   *exec.Cmd  // nil while the TPM has no power
+	ended chan error // receives the result of cmd
 }
 
 // New starts a TPM that ends with the test, or skips the test if swtpm is missing.
@@ -42,7 +44,20 @@ func (m *TPM) Start() {
 	m.cmd = exec.Command("swtpm", "socket", "--tpm2", "--tpmstate", "dir="+filepath.Dir(m.Socket), "--flags", "not-need-init,startup-clear",
 		"--server", "type=unixio,path="+m.Socket, "--ctrl", "type=unixio,path="+m.Socket+".ctrl")
 	m.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := m.cmd.Start(); err != nil {
+	started := make(chan error)
+	m.ended = make(chan error)
+	go func() { // ends with the emulator
+		// The kernel sends Pdeathsig when the starting thread ends, and other tests end threads.
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		err := m.cmd.Start()
+		started <- err
+		if err == nil {
+			m.ended <- m.cmd.Wait()
+		}
+	}()
+	if err := <-started; err != nil {
+		m.cmd = nil
 		m.t.Fatal(err)
 	}
 	testcluster.Await(m.t, time.Minute, func() error {
@@ -60,7 +75,7 @@ func (m *TPM) Kill() {
 		return
 	}
 	_ = m.cmd.Process.Kill()
-	_ = m.cmd.Wait()
+	<-m.ended
 	m.cmd = nil
 	os.Remove(m.Socket)
 }
