@@ -212,9 +212,10 @@ format: bin/tools/comments ## gofmt, and comments wrapped at 100 columns
 .PHONY: format
 
 # The releases, from the oldest to the newest. docs/contributing/releasing.md says how to add one.
-RELEASES := d63bde1 be0a581 28744471 caa155bd fbd58ea8
-compat: bin/tools/compat $(RELEASES:%=tools/compat/released/%.txt) ## compares names, flags, columns and fields with the releases
-	bin/tools/compat $(RELEASES)
+RELEASES := d63bde1 be0a581 28744471 caa155bd fbd58ea8 0cce9e82
+LAST_RELEASE := $(lastword $(RELEASES))
+compat: bin/tools/compat tools/compat/released/$(LAST_RELEASE).txt ## compares commands, flags, columns and routes with the last release
+	bin/tools/compat $(LAST_RELEASE)
 .PHONY: compat
 
 # The tiers upgrade clusters of the last two releases. `make upgrades` adds the earlier ones.

@@ -8,11 +8,23 @@ package warden
 // effect only when the version in the cluster record (state.View.ApplyVersion) is high enough. Code
 // that writes a field or a value that an older rule would refuse or ignore must check that version
 // too. The leader raises the version in the record when every manager supports the new one.
-const ApplyVersion = 15
+const ApplyVersion = 16
 
-// Each constant is the first apply version that has a feature. In a cluster with a lower version,
-// an operator's request for the feature is refused. A node that knows only a lower version does not
-// honour the feature. Code compares versions with these constants and never with a bare number.
+// OldestVersion is the apply version of the last release, and the oldest that works beside this
+// build. A cluster below it accepts no change until all managers are upgraded. A worker below it
+// keeps its tasks, and gets no new one.
+const OldestVersion = 15
+
+// FirstEdition is the oldest edition that a task's spec can name (api.TaskSpec.Edition). A spec
+// without an edition keeps the defaults of release 0.2.
+const FirstEdition = EditionsVersion
+
+// Each constant is the first apply version that has a feature. Code compares versions with these
+// constants and never with a bare number.
+//
+// A manager replays its log by the rules under which each command was written, and a log can be as
+// old as its cluster. The constants up to OldestVersion exist for that replay. Other code may
+// assume their features.
 const (
 	// UpdatesVersion records the progress of a service's update, the spec that worked before the
 	// update, and the time when a task began to run.

@@ -12,7 +12,7 @@ func TestMain(m *testing.M) { leaktest.Main(m) }
 
 func TestOf(t *testing.T) {
 	for version, want := range map[uint32]string{
-		0: "0.1", 1: "0.1", 2: "0.2", 4: "0.2", 5: "0.3", 12: "0.3", 13: "0.4", 14: "0.5", 15: "0.6",
+		0: "0.1", 1: "0.1", 2: "0.2", 4: "0.2", 5: "0.3", 12: "0.3", 13: "0.4", 14: "0.5", 15: "0.6", 16: "0.7",
 		warden.ApplyVersion + 1: "newer than " + releases.Number,
 	} {
 		if got := releases.Of(version); got != want {

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	lastRelease = "fbd58ea8"
+	lastRelease = "0cce9e82"
 
 	shop  = "shop"  // the ordinary zone
 	vault = "vault" // the guarded zone

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) { leaktest.Main(m) }
 // Managers of a release write the same records for good, whatever fields the messages get. The file
 // has one line for each message, with the parts in their order and with their first versions.
 func TestReleasedPartsNeverChange(t *testing.T) {
-	const released = warden.ClusterFileVersion
+	const released = warden.OldestVersion
 	var got strings.Builder
 	for _, list := range []parts{
 		clusterParts(), nodeParts(), serviceParts(), taskParts(), containerParts(), secretParts(), versionParts(), networkParts(), volumeParts(),
