@@ -163,7 +163,7 @@ func loneTransport(cfg Config) *rafttransport.Transport {
 
 func storeConfig(cfg Config, t *rafttransport.Transport) store.Config {
 	return store.Config{
-		ClusterID: cfg.ClusterID, NodeID: cfg.NodeID, Dir: cfg.Dir, Sealer: cfg.Sealer, Transport: t,
+		ClusterID: cfg.ClusterID, NodeID: cfg.NodeID, Dir: cfg.Dir, Sealer: cfg.Sealer, Transport: t, PausesBelowOldest: true,
 		Logger: cfg.Logger.With("part", "store"),
 	}
 }
@@ -202,12 +202,12 @@ func Start(cfg Config) (*Manager, error) {
 	m.transport.Beside = m.store.Follows
 	m.keys = clusterkeys.New(clusterkeys.Config{NodeID: cfg.NodeID, Store: m.store, Expel: func(ctx context.Context) error { return m.members.Expel(ctx) }, Logger: cfg.Logger})
 	m.admission = admission.New(admission.Config{
-		NodeID: cfg.NodeID, Store: m.store, Keys: m.keys, Propose: m.peers.Propose, States: m.leaderStates, Logger: cfg.Logger,
+		NodeID: cfg.NodeID, Store: m.store, Keys: m.keys, Propose: m.propose, States: m.leaderStates, Logger: cfg.Logger,
 		CatchUp: func(ctx context.Context) error { return m.reporter.CatchUp(ctx) },
 	})
 	m.dispatcher = dispatcher.New(dispatcher.Config{
 		NodeID: cfg.NodeID, Store: m.store, Open: m.keys.OpenSecret, Issue: m.admission.Renew, Move: m.admission.Move, MayPush: m.lease.MayPush,
-		Report:   func(ctx context.Context, tasks []*api.NodeTaskReport) error { return m.reporter.Tasks(ctx, tasks) },
+		Report:   m.reportTasks,
 		Parting:  func(ctx context.Context) error { return m.reporter.Sessions(ctx) },
 		Cloned:   m.alarms.Cloned,
 		States:   m.leaderStates,
@@ -236,7 +236,7 @@ func Start(cfg Config) (*Manager, error) {
 	m.images = &peers.Images{Peers: m.peers, Own: m.dispatcher.Images, Claim: claim}
 	m.outputs = &peers.Outputs{Peers: m.peers, Own: m.dispatcher.Collect, Claim: claim}
 	m.control = control.New(control.Config{
-		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Propose: m.peers.Propose, Cluster: controlled{m, m.members, m.keys, m.logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
+		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Propose: m.propose, Cluster: controlled{m, m.members, m.keys, m.logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
 		Resolve: (&image.Client{Mirrors: cfg.Mirrors}).Resolve, LogIn: image.LogIn, CommonVersion: m.members.CommonVersion,
 		Explain: orchestrator.Explain, Gaps: orchestrator.Gaps,
 		Obstacle: cfg.Obstacle, WithholdVote: m.members.WithholdVote, KeepsHistory: m.members.KeepsHistory, OpenExec: (&peers.Execs{Peers: m.peers, Own: m.dispatcher.OpenExec}).Open,

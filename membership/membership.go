@@ -56,8 +56,11 @@ func (m *Members) Run(ctx context.Context) {
 	tick := time.NewTicker(2 * warden.ReportPeriod)
 	defer tick.Stop()
 	for {
-		if err := m.follow(ctx); err != nil && ctx.Err() == nil && warden.CodeOf(err) != warden.CodeNotLeader {
-			m.cfg.Logger.Warn("failed to update the members of raft", "error", err)
+		// The raise comes first, because a paused cluster cannot finish a demotion.
+		for _, step := range []func(context.Context) error{m.raiseRules, m.follow} {
+			if err := step(ctx); err != nil && ctx.Err() == nil && warden.CodeOf(err) != warden.CodeNotLeader {
+				m.cfg.Logger.Warn("failed to update the members of raft", "error", err)
+			}
 		}
 		select {
 		case <-ctx.Done():
@@ -68,9 +71,12 @@ func (m *Members) Run(ctx context.Context) {
 	}
 }
 
+// stepTimeout limits each step of Run.
+const stepTimeout = 10 * time.Second
+
 // follow makes all changes of membership that are currently possible.
 func (m *Members) follow(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	members, v, err := m.removeFormer(ctx)
 	if err != nil {
@@ -112,7 +118,7 @@ func (m *Members) follow(ctx context.Context) error {
 			m.cfg.Logger.Info("demoted a manager", "node_id", n.Id)
 		}
 	}
-	return m.raiseRules(ctx)
+	return nil
 }
 
 // removeFormer takes demoted and evicted nodes out of raft. It returns the remaining members, and

@@ -32,6 +32,12 @@ func TestQuorumWithout(t *testing.T) {
 
 func TestCommonRules(t *testing.T) {
 	now := time.Now()
+	const manager = api.Role_ROLE_MANAGER
+	managers := []*api.Node{
+		{Id: "a", Role: manager, DesiredRole: manager},
+		{Id: "b", Role: manager, DesiredRole: manager},
+		{Id: "demoted", Role: manager, DesiredRole: api.Role_ROLE_WORKER},
+	}
 	fresh := func(version uint32) liveness.Report { return liveness.Report{At: now, ApplyVersion: version} }
 	for name, c := range map[string]struct {
 		reports map[string]liveness.Report
@@ -44,7 +50,7 @@ func TestCommonRules(t *testing.T) {
 		"both are newer":       {map[string]liveness.Report{"a": fresh(warden.ApplyVersion + 1), "b": fresh(warden.ApplyVersion + 1)}, warden.ApplyVersion},
 	} {
 		reported := func(id string) (liveness.Report, bool) { r, ok := c.reports[id]; return r, ok }
-		if got := commonRules([]*api.Node{{Id: "a"}, {Id: "b"}}, reported, now); got != c.want {
+		if got := commonRules(managers, reported, now); got != c.want {
 			t.Errorf("%s: commonRules = %d, want %d", name, got, c.want)
 		}
 	}

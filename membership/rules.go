@@ -12,10 +12,13 @@ import (
 
 // commonRules returns the newest apply version that every manager supports. It returns 0 unless all
 // managers have reported within LeasePush, because a manager that is down may come back with an old
-// version. Pure.
+// version. A demoted manager does not count, because it gets no further entries. Pure.
 func commonRules(managers []*api.Node, reported func(id string) (liveness.Report, bool), now time.Time) uint32 {
 	known := uint32(warden.ApplyVersion)
 	for _, n := range managers {
+		if n.EffectiveRole() != api.Role_ROLE_MANAGER {
+			continue
+		}
 		r, ok := reported(n.Id)
 		if !ok || now.Sub(r.At) > warden.LeasePush {
 			return 0
@@ -36,9 +39,11 @@ func (m *Members) CommonVersion() uint32 {
 func (m *Members) raiseRules(ctx context.Context) error {
 	v := m.cfg.Store.View()
 	known := commonRules(v.Managers(), m.cfg.Reports.Reported, time.Now())
-	if v.Cluster() == nil || known <= v.ApplyVersion() {
+	if v.Cluster() == nil || known <= v.ApplyVersion() || known < warden.OldestVersion {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
 	next := api.Clone(v.Cluster())
 	next.ApplyVersion = known
 	if m.cfg.Complete != nil {

@@ -26,6 +26,8 @@ type machine struct {
 	// changed counts the record changes since startup. saved is its value at the last
 	// snapshot that was written or restored.
 	changed, saved atomic.Uint64
+	// raised is set by a command that raises the apply version, and cleared by snapshotLoop.
+	raised atomic.Bool
 
 	require func(version uint32) error // Stores.Require
 	logger  *slog.Logger
@@ -55,6 +57,9 @@ func (m *machine) Apply(l *raft.Log) any {
 	m.view.Store(after)
 	if slices.ContainsFunc(keys, func(k Key) bool { return k.Kind == api.Kind_KIND_CLUSTER }) {
 		m.mark()
+	}
+	if before.Cluster() != nil && after.ApplyVersion() > before.ApplyVersion() {
+		m.raised.Store(true)
 	}
 	// A reset of the time invalidates every timer, so the watchers must then resync.
 	m.hub.publish(after, l.Index, keys, after.Time() < before.Time())

@@ -57,9 +57,7 @@ func Recover(cfg Config, change func(*View, Found) ([]*api.Operation, error)) (f
 	// The change takes the index after the last entry. This cannot conflict with the logs of the
 	// other managers, because they stop being members.
 	index := found.Index + 1
-	if v := state.View(); v.ApplyVersion() >= warden.AuditVersion {
-		ops = append(slices.Clip(ops), cutNote(v, found.Index))
-	}
+	ops = append(slices.Clip(ops), cutNote(state.View(), found.Index))
 	data, err := proto.Marshal(&api.Command{
 		Actor: &api.Actor{Kind: "system", Name: "recovery", Via: cfg.NodeID}, RequestId: warden.NewID(), TimeNs: time.Now().UnixNano(),
 		Action: "recover cluster", Operations: ops,

@@ -28,7 +28,8 @@ func (s *Store) backlog() (entries, weight uint64) {
 }
 
 // snapshotLoop takes a snapshot when the backlog's weight reaches the threshold. raft itself
-// applies the threshold to the number of entries. Close ends the loop.
+// applies the threshold to the number of entries. The loop also takes a snapshot after a raise of
+// the apply version, so that later starts replay nothing under the old rules. Close ends the loop.
 func (s *Store) snapshotLoop() {
 	threshold := s.raft.ReloadableConfig().SnapshotThreshold
 	for {
@@ -38,9 +39,14 @@ func (s *Store) snapshotLoop() {
 		// The wait is random, as in raft, so that the managers do not all write at once.
 		case <-time.After(warden.SnapshotInterval + rand.N(warden.SnapshotInterval)):
 		}
-		if entries, weight := s.backlog(); entries < threshold && weight >= threshold {
-			// raft logs a failure, and the next round retries
-			_ = s.saveBacklog(context.Background())
+		entries, weight := s.backlog()
+		isHeavy, raised := entries < threshold && weight >= threshold, s.machine.raised.Swap(false)
+		if !isHeavy && !raised {
+			continue
+		}
+		// raft logs a failure, and the next round retries
+		if err := s.saveBacklog(context.Background()); err != nil && raised {
+			s.machine.raised.Store(true)
 		}
 	}
 }

@@ -46,6 +46,22 @@ type fullSink struct{ raft.SnapshotSink }
 
 func (fullSink) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
 
+func TestARaiseCausesASnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := pausedStore(t, store.Config{})
+		before := s.Facts().SnapshotIndex
+		time.Sleep(3 * warden.SnapshotInterval)
+		if got := s.Facts().SnapshotIndex; got != before {
+			t.Errorf("before the raise, SnapshotIndex = %d, want %d", got, before)
+		}
+		index := storetest.Propose(t, s, raiseTo(s, warden.ApplyVersion)).Index
+		time.Sleep(3 * warden.SnapshotInterval)
+		if got := s.Facts().SnapshotIndex; got != index {
+			t.Errorf("after the raise, SnapshotIndex = %d, want %d", got, index)
+		}
+	})
+}
+
 func TestFewLargeEntriesCauseASnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := &fillableSnapshots{SnapshotStore: raft.NewInmemSnapshotStore()}

@@ -21,5 +21,9 @@ func (s *Store) stamp(ctx context.Context, cmd *api.Command) (int64, error) {
 		return now.UnixNano(), nil
 	}
 	v := s.View()
+	// A paused cluster accepts no reset of the time, so its raise must not wait for one.
+	if raises(v, cmd) {
+		return max(now.UnixNano(), v.Time()), nil
+	}
 	return max(now.UnixNano(), v.Time()), warden.Wrap("proposing a command", v.CheckTime(now))
 }

@@ -66,6 +66,9 @@ type Config struct {
 	// CommandTime returns the time for the next command, or an error that refuses the command. It
 	// may block until ctx ends. If CommandTime is nil, the store uses Now.
 	CommandTime func(ctx context.Context) (time.Time, error)
+	// PausesBelowOldest makes Propose refuse changes while the cluster is Paused. Every manager sets
+	// it. Without it, the store also runs under the rules of older releases.
+	PausesBelowOldest bool
 	// Stores replaces the sealed files in Dir if it is not nil. Tests use it to keep everything in
 	// memory.
 	Stores *Stores
@@ -128,7 +131,7 @@ func (s *Store) Watch(kinds ...api.Kind) *Watcher { return s.machine.hub.watch(k
 //
 // After CodeNotLeader, CodeClock, CodeTooLarge, CodeInvalid or CodeUnavailable without a result,
 // nothing was proposed. After CodeTimeout the outcome is unknown, and a retry with the same request
-// ID is safe. Propose also returns the errors of Config.CommandTime.
+// ID is safe. Propose also returns the errors of Config.CommandTime and of Paused.
 func (s *Store) Propose(ctx context.Context, cmd *api.Command) (*api.Result, error) {
 	const op = "proposing a command"
 	if s.closed() {
@@ -138,6 +141,9 @@ func (s *Store) Propose(ctx context.Context, cmd *api.Command) (*api.Result, err
 		return nil, s.notLeader(op)
 	}
 	if err := state.CheckCommand(cmd); err != nil {
+		return nil, err
+	}
+	if err := s.checkPause(ctx, cmd); err != nil {
 		return nil, err
 	}
 	t, err := s.stamp(ctx, cmd)
