@@ -10,9 +10,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/state/fieldrule"
 	"warden/policy"
-	"warden/taskspec"
 )
 
 // setBytesMax limits the bytes of tasks and secrets in one assignment set. The last item may exceed
@@ -143,8 +141,10 @@ func deliverable(v view, node *api.Node, task *api.Task, known func(string) bool
 	if d := policy.TaskMayRun(task.GetSpec().GetZone(), node.GetZone(), known); !d.Allow {
 		return nil, d.Reason
 	}
-	if setting := tooNew(node, v.Zone(node.GetZone()), task); setting != "" {
-		return nil, "the node's daemon is too old for " + setting
+	// An older daemon may ignore a setting that it does not know, and run the task without it.
+	isNew := task.GetDesiredState() == api.TaskState_TASK_RUNNING && task.GetStatus().GetState() <= api.TaskState_TASK_ASSIGNED
+	if isNew && node.NeedsUpgrade() {
+		return nil, "the node waits for its upgrade"
 	}
 	if task.GetDesiredState() != api.TaskState_TASK_RUNNING || task.GetStatus().GetState().Ended() {
 		return nil, "" // A task that must stop or has ended needs no secrets.
@@ -164,7 +164,7 @@ func deliverable(v view, node *api.Node, task *api.Task, known func(string) bool
 		}
 		needs[ver] = int(min(record.GetSizeBytes(), warden.ConfigBytesMax))
 	}
-	for _, ref := range neededLogins(node, task) {
+	for _, ref := range neededLogins(task) {
 		ver := version{ref.GetSecretId(), ref.GetVersion()}
 		secret, record := v.File(ver.secretID), v.FileVersion(ver.secretID, ver.number)
 		if _, bad := broken[ver]; secret.GetLogin() != nil && record != nil && !bad && policy.SecretMayEnter(secret.GetZones(), node.GetZone(), known).Allow {
@@ -174,45 +174,6 @@ func deliverable(v view, node *api.Node, task *api.Task, known func(string) bool
 		}
 	}
 	return needs, ""
-}
-
-// tooNew names a setting of the task that would make the node refuse its whole assignment or start
-// the task without its identity, or returns "". A node has such a task, running or ended, after it
-// has gone back to an older release.
-func tooNew(node *api.Node, zone *api.Zone, task *api.Task) string {
-	version, spec := node.GetDescription().GetApplyVersion(), task.GetSpec()
-	switch {
-	case version < warden.CapitalsVersion && task.NeedsCapitals():
-		return "capitals in the name or the aliases of a service"
-	case version < warden.ProgramsVersion && spec.NewSetting() != "" && taskspec.Check(spec.Values(warden.ProgramsVersion-1)) != nil:
-		return spec.NewSetting()
-	case version < warden.HostMountsVersion && slices.ContainsFunc(spec.Values(0).Mounts, taskspec.Mount.IsHostSys):
-		return "the node's /sys at /sys"
-	case !node.GetDescription().KnowsIdentities() && spec.GetIdentity() != nil && task.GetDesiredState() == api.TaskState_TASK_RUNNING:
-		return "--identity"
-	case version < warden.ReloadVersion && slices.ContainsFunc(spec.Files(), (*api.SecretReference).RunsCommand):
-		return "on-change=command"
-	case version < warden.ReloadVersion && task.GetDesiredState() == api.TaskState_TASK_RUNNING &&
-		(len(spec.GetReloadCommand()) > 0 || spec.GetIdentity().GetOnChange() != api.OnChange_ON_CHANGE_UNSPECIFIED):
-		return "--reload-cmd, or on-change of --identity-files"
-	case version < warden.ExclusiveVersion && spec.GetExclusive() && task.GetDesiredState() == api.TaskState_TASK_RUNNING &&
-		task.GetStatus().GetState() == api.TaskState_TASK_ASSIGNED:
-		return "--exclusive"
-	case version < warden.JobLimitsVersion && spec.GetTimeoutNs() != 0 && task.GetDesiredState() == api.TaskState_TASK_RUNNING &&
-		task.GetStatus().GetState() == api.TaskState_TASK_ASSIGNED:
-		return "--job-timeout"
-	case version < warden.NewOptionsVersion && task.GetDesiredState() == api.TaskState_TASK_RUNNING &&
-		task.GetStatus().GetState() == api.TaskState_TASK_ASSIGNED && spec.NewOption() != "":
-		return spec.NewOption()
-	case version < warden.RoundsVersion && task.GetDesiredState() == api.TaskState_TASK_RUNNING && len(fieldrule.Newer(spec, warden.GuardVersion)) > 0:
-		return "--makes, --audience, --log-driver, volume-opt, a tmpfs's owner or env= of a secret"
-	// A task that the node has already taken keeps running, and the cluster's status names the
-	// node.
-	case version < warden.EgressVersion && zone.GetTaskPolicy().GetEgressListed() && task.GetDesiredState() == api.TaskState_TASK_RUNNING &&
-		task.GetStatus().GetState() == api.TaskState_TASK_ASSIGNED:
-		return "the egress list of its zone"
-	}
-	return ""
 }
 
 // values returns the references to all secrets, configs and registry logins that the task may need.

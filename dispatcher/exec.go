@@ -1,7 +1,6 @@
 package dispatcher
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -28,9 +27,6 @@ func (d *Dispatcher) OpenExec(ctx context.Context, nodeID string, start *api.Exe
 	count := &s.execs
 	if !start.Runs() {
 		count = &s.attaches
-		if err := s.needsRun(); err != nil {
-			return nil, err
-		}
 	}
 	if err := start.CheckCount(int(count.Add(1))); err != nil {
 		count.Add(-1)
@@ -66,7 +62,7 @@ func (d *Dispatcher) Signal(ctx context.Context, nodeID string, req *api.SignalR
 	}
 	ctx, unbind := s.bind(ctx)
 	defer unbind()
-	if err := cmp.Or(s.needsRun(), s.awaitExec(ctx, false)); err != nil {
+	if err := s.awaitExec(ctx, false); err != nil {
 		return err
 	}
 	limited, cancel := context.WithTimeout(ctx, execPatience)
@@ -97,17 +93,6 @@ func (s *session) bind(ctx context.Context) (bound context.Context, unbind func(
 		stop()
 		cancel(nil)
 	}
-}
-
-// needsRun returns CodeUnsupported if the node is too old to attach clients and send signals. The
-// session may know that before the node's record does.
-func (s *session) needsRun() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.description != nil && s.description.GetApplyVersion() < warden.RunVersion {
-		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the node's version of Warden cannot attach clients or send signals"), "upgrade the node")
-	}
-	return nil
 }
 
 // awaitExec waits until this manager may send to nodes. If the caller acts inside the task,

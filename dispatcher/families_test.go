@@ -10,16 +10,13 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/network/families"
-	"warden/store"
 	"warden/store/storetest"
 )
 
 // The node describes itself only once, as it does while nothing changes on its host.
-func TestFamiliesWaitForTheApplyVersion(t *testing.T) {
+func TestFamiliesAreBoundedAndClaimedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cluster := storetest.Cluster(warden.NewID())
-		cluster.ApplyVersion = warden.IPv6Version - 1
-		m := newManager(t, store.Wrap(cluster))
+		m := newManager(t)
 		said := &api.HostFamilies{RoutesIpv6: true, Ipv6Ips: append([]string{"x"}, slices.Repeat([]string{"2001:db8::1"}, 100)...)}
 		next := &api.NodeDescription{Hostname: "n", Network: &api.NetworkReport{Tunnel: "kernel", Families: said}}
 		ctx, cancel := context.WithCancel(t.Context())
@@ -33,18 +30,12 @@ func TestFamiliesWaitForTheApplyVersion(t *testing.T) {
 			return m.Claims()[0].Description
 		}
 		d := claimed()
-		if d.GetNetwork().GetTunnel() == "" || d.Network.Families != nil {
-			t.Fatalf("the description before the upgrade = %v, want it without families", d)
+		if f := d.GetNetwork().GetFamilies(); !f.GetRoutesIpv6() || len(f.Ipv6Ips) != families.IPsMax-1 {
+			t.Errorf("the families = %v, want the route and the well-formed addresses within the limit", f)
 		}
 		storetest.Propose(t, m.store, &api.Operation{Of: &api.Operation_DescribeNode{DescribeNode: &api.DescribeNode{NodeId: m.nodeID, Description: d}}})
 		if d := claimed(); d != nil {
 			t.Fatalf("the stored description is claimed again: %v", d)
-		}
-		cluster = api.Clone(m.store.View().Cluster())
-		cluster.ApplyVersion = warden.IPv6Version
-		storetest.Propose(t, m.store, store.Put(cluster, cluster.Meta.Version))
-		if f := claimed().GetNetwork().GetFamilies(); !f.GetRoutesIpv6() || len(f.Ipv6Ips) != families.IPsMax-1 {
-			t.Errorf("the families after the upgrade = %v, want the route and the well-formed addresses within the limit", f)
 		}
 	})
 }

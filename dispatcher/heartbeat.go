@@ -72,15 +72,16 @@ func (s *session) answered(asked time.Time, nodeNs int64, description *api.NodeD
 	defer s.mu.Unlock()
 	s.seen, s.skew, s.asked = now, skew, time.Time{}
 	if description != nil {
+		if network := description.GetNetwork(); network != nil {
+			network.Families = cutFamilies(network.Families)
+		}
 		s.description, s.volumes = s.claimsOnly(description, description.Volumes), description.Volumes
-		s.families = cutFamilies(description.GetNetwork().GetFamilies())
 	} else if len(s.description.GetVolumes()) > 0 { // An operator may have confirmed a claim.
 		description = s.claimsOnly(s.description, s.volumes)
 		s.description = description
 	}
-	hasChanged := s.showFamilies()
 	// If another node has this node's host name, the name may have become free.
-	if description != nil || hasChanged || s.nameTaken {
+	if description != nil || s.nameTaken {
 		s.compareRecord()
 	}
 }
@@ -117,9 +118,7 @@ func (s *session) claim() *api.SessionClaim {
 	if !s.stored {
 		c.Description = s.description
 	}
-	// An older node cannot report strays, but it runs no exclusive tasks either.
-	isOlder := s.description != nil && s.description.GetApplyVersion() < warden.ExclusiveVersion
-	c.NoStrays = s.doubted && (s.noStrays.Load() || isOlder)
+	c.NoStrays = s.doubted && s.noStrays.Load()
 	if c.Leaving = s.leaving; s.left {
 		c.SeenNs = 0
 	}

@@ -7,48 +7,6 @@ import (
 	"warden/api"
 )
 
-// loginView has one node, and one login.
-type loginView struct {
-	node  *api.Node
-	login *api.Secret
-}
-
-func (v loginView) Node(string) *api.Node { return v.node }
-func (v loginView) Logins(registry string) []*api.Secret {
-	if v.login.GetLogin().GetRegistry() == registry {
-		return []*api.Secret{v.login}
-	}
-	return nil
-}
-
-// A task that fails before it runs on a node that is too old for the login says so.
-func TestOlderNodeExplainsItsPull(t *testing.T) {
-	const note = "denied (the node's Warden is too old for the login for registry registry.example: upgrade the node)"
-	for _, c := range []struct {
-		image, want string
-		version     uint32
-		before, now api.TaskState
-		zones       []string
-	}{
-		{"registry.example/web", note, 3, api.TaskState_TASK_PREPARING, api.TaskState_TASK_FAILED, nil},
-		{"registry.example/web", note, 3, api.TaskState_TASK_PREPARING, api.TaskState_TASK_REJECTED, []string{"a"}},
-		{"registry.example/web", "denied", 3, api.TaskState_TASK_PREPARING, api.TaskState_TASK_FAILED, []string{"b"}},
-		{"registry.example/web", "denied", 4, api.TaskState_TASK_PREPARING, api.TaskState_TASK_FAILED, nil},
-		{"registry.example/web", "denied", 3, api.TaskState_TASK_RUNNING, api.TaskState_TASK_FAILED, nil},
-		{"registry.example/web", "denied", 3, api.TaskState_TASK_PREPARING, api.TaskState_TASK_SHUTDOWN, nil},
-		{"other.example/web", "denied", 3, api.TaskState_TASK_PREPARING, api.TaskState_TASK_FAILED, nil},
-		{"host", "denied", 3, api.TaskState_TASK_PREPARING, api.TaskState_TASK_FAILED, nil},
-	} {
-		v := loginView{&api.Node{Id: "n", Zone: "a", Description: &api.NodeDescription{ApplyVersion: c.version}},
-			&api.Secret{Zones: c.zones, CurrentVersion: 1, Login: &api.RegistryLogin{Registry: "registry.example"}}}
-		status := &api.TaskStatus{State: c.now, Error: "denied"}
-		explainPull(v, &api.Task{NodeId: "n", Spec: &api.TaskSpec{Image: c.image}, Status: &api.TaskStatus{State: c.before}}, status)
-		if status.Error != c.want {
-			t.Errorf("%+v: the error is %q", c, status.Error)
-		}
-	}
-}
-
 // A node has the login for a registry while it gets an image of it, and a login that is gone keeps
 // no task from it.
 func TestLoginIsForThePull(t *testing.T) {
@@ -78,11 +36,6 @@ func TestLoginIsForThePull(t *testing.T) {
 	if c := diff(newHolding(), want, 1000); len(c.addSecrets) != 0 || len(c.addTasks) != 1 {
 		t.Errorf("a new session with a node whose task runs sends %+v", c)
 	}
-	v.nodes["n"].Description.ApplyVersion = warden.ContainersVersion - 1
-	if _, has := look(api.TaskState_TASK_PREPARING); has {
-		t.Error("a node that is too old for the login gets it")
-	}
-	v.nodes["n"].Description.ApplyVersion = warden.ApplyVersion
 	v.secrets["l"].Zones = []string{"b"}
 	if _, has := look(api.TaskState_TASK_PREPARING); has {
 		t.Error("a login enters another zone")
@@ -113,9 +66,5 @@ func TestLoginIsForTheNextImage(t *testing.T) {
 	}
 	if c := diff(held(asked), idle, 1000); len(c.dropSecrets) != 1 || len(c.addTasks) != 1 {
 		t.Errorf("the end of a request sends %+v, want the task, and that the node drops the login", c)
-	}
-	description.ApplyVersion = warden.PullVersion - 1
-	if got := with(request).secrets; len(got) > 0 {
-		t.Errorf("a node that has gone back to an older release gets %v", got)
 	}
 }

@@ -65,15 +65,13 @@ func (s *session) wipe(ctx context.Context) error {
 	}
 }
 
-// wipeOnce asks the node to wipe itself, and then commits the move. A node of an older version
-// cannot confirm a wipe. It is moved anyway, because it began to delete the data of its tasks when
-// they ended.
+// wipeOnce asks the node to wipe itself, and then commits the move.
 func (s *session) wipeOnce(ctx context.Context, node *api.Node) error {
 	ask, cancel := context.WithTimeout(ctx, wipeTimeout)
 	defer cancel()
 	_, err := s.client.Wipe(ask, &api.WipeRequest{}, recvMax(ackMessageMax))
-	if err = api.FromError(err); err != nil && warden.CodeOf(err) != warden.CodeUnsupported {
-		return warden.Wrap("wiping the node", err)
+	if err != nil {
+		return warden.Wrap("wiping the node", api.FromError(err))
 	}
 	return s.d.cfg.Move(ctx, node)
 }

@@ -29,7 +29,7 @@ func TestMove(t *testing.T) {
 	}{
 		{"wiped at once", func(int) error { return nil }, false, []time.Duration{0}},
 		{"wiped after a while", slow, false, []time.Duration{wiping}},
-		{"of an older version", nil, false, []time.Duration{0}},
+		{"of an older version", nil, false, nil},
 		{"failed at first", func(asked int) error {
 			if asked == 1 {
 				return errors.New("busy")

@@ -6,7 +6,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/store"
 )
 
 // cutPorts returns the valid ports among those that a node reports as silent or exposed, each
@@ -56,31 +55,5 @@ func withExposed(r *api.TaskReport, task *api.Task, told *api.TaskReport) *api.T
 	}
 	r = api.Clone(r)
 	r.Status.Exposed = ports
-	return r
-}
-
-// storable returns the report without the fields that some manager is too old to know. The
-// session keeps the whole report, and repeats it when the apply version has risen.
-func storable(v *store.View, r *api.TaskReport) *api.TaskReport {
-	if r.GetStatus().GetReloading() != nil && v.ApplyVersion() < warden.ReloadVersion {
-		r = api.Clone(r)
-		r.Status.Reloading = nil
-	}
-	if r.GetStatus().GetPull() != nil && v.ApplyVersion() < warden.PullVersion {
-		r = api.Clone(r)
-		r.Status.Pull = nil
-	}
-	if r.GetStatus().GetIpv6() != nil && v.ApplyVersion() < warden.IPv6Version {
-		r = api.Clone(r)
-		r.Status.Ipv6 = nil
-	}
-	if len(r.GetStatus().GetSilent())+len(r.GetStatus().GetExposed()) == 0 || v.ApplyVersion() >= warden.RunVersion {
-		return r
-	}
-	r = api.Clone(r)
-	r.Status.Exposed = nil
-	if v.ApplyVersion() < warden.SilentPortsVersion {
-		r.Status.Silent = nil
-	}
 	return r
 }

@@ -60,10 +60,7 @@ func TestTheLargestReportsFitIntoCommands(t *testing.T) {
 func TestImageCommandIsBoundedAndStays(t *testing.T) {
 	long := &api.TaskStatus{ImageCommand: make([]string, 1000)}
 	first := cutReport(&api.TaskReport{Status: long}).Status
-	if got := imageCommand(warden.AsPostedVersion, nil, first, long); len(got) != 17 {
+	if got := imageCommand(nil, first, long); len(got) != 17 {
 		t.Errorf("imageCommand(a cut report, a later one) has %d words, want 17", len(got))
-	}
-	if got := imageCommand(warden.AsPostedVersion-1, first); got != nil {
-		t.Errorf("imageCommand() under older managers = %q, want none", got)
 	}
 }

@@ -3,10 +3,7 @@ package dispatcher
 import (
 	"testing"
 
-	"warden"
 	"warden/api"
-	"warden/store"
-	"warden/store/storetest"
 )
 
 func TestIPv6IsReported(t *testing.T) {
@@ -29,13 +26,6 @@ func TestIPv6IsReported(t *testing.T) {
 			if got := isNews(next, last); got != (i != j) {
 				t.Errorf("isNews(%v, %v) = %t", next, last, got)
 			}
-		}
-	}
-	for version, want := range map[uint32]bool{warden.IPv6Version - 1: false, warden.IPv6Version: true} {
-		cluster := storetest.Cluster(warden.NewID())
-		cluster.ApplyVersion = version
-		if got := storable(storetest.New(t, store.Wrap(cluster)).View(), cut); (got.Status.Ipv6 != nil) != want {
-			t.Errorf("at version %d, storable() = %v", version, got)
 		}
 	}
 }

@@ -10,18 +10,14 @@ import (
 	"warden"
 	"warden/api"
 	"warden/store"
-	"warden/store/storetest"
 )
 
-// TestSilentPortsAreReported: the valid silent ports of a task reach the leader once all managers
-// know them, without a new report of the node. Until then, they cause no repeated reports.
+// TestSilentPortsAreReported: only the valid silent ports of a task reach the leader.
 func TestSilentPortsAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mine := task('a', strings.Repeat("n", warden.IDLength))
 		mine.Status = &api.TaskStatus{State: api.TaskState_TASK_RUNNING, Ready: true}
-		before := storetest.Cluster(warden.NewID())
-		before.ApplyVersion = warden.SilentPortsVersion - 1
-		m := newManager(t, store.Wrap(mine), store.Wrap(before))
+		m := newManager(t, store.Wrap(mine))
 		https := &api.HostPort{Protocol: api.Protocol_PROTOCOL_TCP, Port: 443}
 		n := &node{watch: func(s *reporter) error {
 			s.Send(&api.TaskReport{TaskId: mine.Id, Status: &api.TaskStatus{State: api.TaskState_TASK_RUNNING, Ready: true,
@@ -34,13 +30,6 @@ func TestSilentPortsAreReported(t *testing.T) {
 		go func() { defer close(ended); m.serve(ctx, n) }() // ends with ctx
 		defer func() { cancel(); <-ended }()
 
-		time.Sleep(time.Minute)
-		if got := m.taken(); len(got) != 1 || got[0].GetReport().GetStatus().GetSilent() != nil {
-			t.Errorf("before version %d, the reports are %v, want one without ports", warden.SilentPortsVersion, got)
-		}
-		cluster := api.Clone(m.store.View().Cluster())
-		cluster.ApplyVersion = warden.SilentPortsVersion
-		storetest.Propose(t, m.store, store.Put(cluster, cluster.Meta.Version))
 		time.Sleep(time.Minute)
 		all := m.taken()
 		if got := all[len(all)-1].GetReport().GetStatus().GetSilent(); len(got) != 1 || !https.In(got) {

@@ -158,7 +158,7 @@ func cutReport(r *api.TaskReport) *api.TaskReport {
 }
 
 // withOwnServers returns the report with only those silent servers that the task's spec names. That
-// bounds the list, and keeps it empty until all managers know network shares.
+// bounds the list.
 func withOwnServers(r *api.TaskReport, task *api.Task) *api.TaskReport {
 	said := r.GetStatus().GetSilentServers()
 	if len(said) == 0 {
@@ -172,11 +172,10 @@ func withOwnServers(r *api.TaskReport, task *api.Task) *api.TaskReport {
 }
 
 // imageCommand returns the image's command from the first status that has one. A restarted daemon
-// reports no command, so callers also pass the task's earlier statuses. The result is nil while a
-// manager is too old to hide the command from viewers.
-func imageCommand(applyVersion uint32, statuses ...*api.TaskStatus) []string {
+// reports no command, so callers also pass the task's earlier statuses.
+func imageCommand(statuses ...*api.TaskStatus) []string {
 	for _, s := range statuses {
-		if words := s.GetImageCommand(); len(words) > 0 && applyVersion >= warden.AsPostedVersion {
+		if words := s.GetImageCommand(); len(words) > 0 {
 			return words
 		}
 	}
@@ -312,10 +311,7 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 		r = cutReport(r)
 		r.TaskId = task.GetId() // Reuse the store's string, so that told keeps no second copy.
 		r.Status.Refreshes = min(r.Status.Refreshes, task.GetRefreshes())
-		r.Status.ImageCommand = imageCommand(v.ApplyVersion(), task.GetStatus(), s.told[r.GetTaskId()].GetStatus(), r.Status)
-		if s.told[r.GetTaskId()].GetStatus().GetState() < api.TaskState_TASK_RUNNING {
-			explainPull(v, task, r.Status)
-		}
+		r.Status.ImageCommand = imageCommand(task.GetStatus(), s.told[r.GetTaskId()].GetStatus(), r.Status)
 		was := s.told[r.GetTaskId()]
 		// The state is unchanged, so only a detail such as readiness has changed. Limit how often
 		// that is stored.
@@ -326,7 +322,7 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 			}
 		}
 		s.told[r.GetTaskId()] = r
-		news = append(news, storable(v, r))
+		news = append(news, r)
 	}
 	return news
 }
@@ -366,7 +362,7 @@ func (s *session) repeat() {
 	}
 	s.confirmed = v.Index()
 	for id, report := range s.told {
-		switch task, report := v.Task(id), storable(v, report); {
+		switch task := v.Task(id); {
 		case task == nil, task.GetStatus().GetState().Ended():
 			delete(s.told, id)
 		case isNews(report.GetStatus(), task.GetStatus()):

@@ -57,7 +57,6 @@ type session struct {
 	skew        time.Duration
 	description *api.NodeDescription // last valid description from the node
 	volumes     []*api.ClaimedVolume // all volumes that this description has named
-	families    *api.HostFamilies    // the report on IPv4 and IPv6; see showFamilies
 	stored      bool                 // the record shows description and peer.IP
 	// the record is current, except for a taken host name
 	nameTaken bool

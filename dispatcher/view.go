@@ -36,8 +36,7 @@ func (p *pusher) showView(on bool) {
 	}
 }
 
-// sendView sends the view of the node's zone until ctx ends. A node that is too old for the view
-// rejects the tasks that need it.
+// sendView sends the view of the node's zone until ctx ends.
 func (s *session) sendView(ctx context.Context) {
 	s.keepStreaming(ctx, s.sendViewOnce, "failed to send the node the view of its zone; trying again")
 }
