@@ -25,7 +25,7 @@ func TestSnapshotOfAnEmptyLogIsMissed(t *testing.T) {
 		return cfg
 	}
 	zone := func(name string) *api.Operation { return store.Put(&api.Zone{Id: warden.NewID(), Name: name}, 0) }
-	s, err := store.Bootstrap(connected(), store.Command(store.System("test", cfg.NodeID), zone("first")))
+	s, err := store.Bootstrap(connected(), storetest.Command(storetest.Genesis(cfg.ClusterID, cfg.NodeID)...))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,8 @@ type Found struct {
 //
 // Recover applies all entries of the log, including those that are not known to be committed, and
 // passes the resulting view to change. change returns the operations that adjust the records to the
-// new membership. If change returns an error, nothing is modified.
+// new membership. The first of them must raise the apply version of an older cluster. If change
+// returns an error, nothing is modified.
 //
 // The audit log gets the records of all these entries and of the change. Records on disk that the
 // raft log does not confirm are cut off, and a note says where the history ends.

@@ -33,7 +33,7 @@ func TestRecover(t *testing.T) {
 				return s
 			}
 			s := open(func(cfg store.Config) (*store.Store, error) {
-				return store.Bootstrap(cfg, storetest.Command(store.Put(storetest.Zone("before"), 0)))
+				return store.Bootstrap(cfg, storetest.Command(append(storetest.Genesis(cfg.ClusterID, id), store.Put(storetest.Zone("before"), 0))...))
 			})
 			// The new voter does not exist, so nothing can be committed afterwards. The leader may
 			// lose its lease before it answers, and AddVoter then returns CodeTimeout.
