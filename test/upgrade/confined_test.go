@@ -9,13 +9,17 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestUpgradeConfinesBothExecutors upgrades two nodes of the fourth release, of which one has an
-// engine. Their tasks keep their connections to each other while both tunnels are replaced.
+// TestUpgradeConfinesBothExecutors upgrades two nodes, of which one has an engine. Their tasks
+// keep their connections to each other while both tunnels are replaced.
 func TestUpgradeConfinesBothExecutors(t *testing.T) {
 	t.Parallel()
 	bed.NeedEngine(t)
+	fromLastAnd(t, []string{fourthRelease}, upgradeBothExecutors)
+}
+
+func upgradeBothExecutors(t *testing.T, release string) {
 	const image = "127.0.0.1:5999/warden-bed-echo:1"
-	b, old := bed.New(t), bed.WithPrograms(released(t, fourthRelease))
+	b, old := bed.New(t), bed.WithPrograms(released(t, release))
 	m, w := b.Hosts([]string{"m1"}, old)[0], b.Hosts([]string{"w1"}, old, bed.WithEngine())[0]
 	w.Import(image, b.Echo(m, w))
 	b.Form([]*bed.Host{m}, []*bed.Host{w})
@@ -60,6 +64,9 @@ func TestUpgradeConfinesBothExecutors(t *testing.T) {
 		if err := end(); err != nil {
 			t.Errorf("a connection broke: %v", err)
 		}
+	}
+	if release != fourthRelease { // Later releases confine their supervisors.
+		return
 	}
 	testcluster.AwaitOutput(t, m, `on m1, .* unconfined supervisors: "they belong to on-m1"`, "status")
 	m.Ctl("service", "update", "--detach", "--force", "on-m1")

@@ -59,11 +59,10 @@ func (c *secured) store(dir string) {
 }
 
 // TestStoredFiles opens the files that a release left on a guarded node and on an operator's
-// machine. The releases wrote them in TestUpgradeWithGuardedZone, TestUpgradeWithRenewals and
-// TestUpgradeWithStolenValues, with the flag -write.
+// machine. With the flag -write, TestUpgradeWithRenewals has the last release write them.
 func TestStoredFiles(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{"third-release", "fourth-release", "fifth-release"} {
+	for _, release := range []string{"third-release", "fourth-release", "fifth-release", "sixth-release"} {
 		t.Run(release, func(t *testing.T) { openStoredFiles(t, filepath.Join("testdata", release)) })
 	}
 }

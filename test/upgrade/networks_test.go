@@ -19,22 +19,25 @@ import (
 // a packet can stall for seconds.
 const patience = 20 * time.Second
 
-// networked is a cluster of the second release that is being upgraded. Each node runs a task of the
+// networked is a cluster of a release that is being upgraded. Each node runs a task of the
 // service web, which has a published port and calls the service db over an internal network.
 type networked struct {
-	t      *testing.T
-	bed    *bed.Bed
-	old    string      // the folder with the programs of the release
-	m, all []*bed.Host // the managers; the managers and then the worker
-	client *bed.Host
+	t            *testing.T
+	bed          *bed.Bed
+	release, old string      // the release, and the folder with its programs
+	m, all       []*bed.Host // the managers; the managers and then the worker
+	client       *bed.Host
 }
 
-// TestUpgradeWithNetworks replaces the daemons of a cluster of the second release one by one. Each
-// new daemon replaces its node's network process and tunnel, and calls and connections keep
-// working.
+// TestUpgradeWithNetworks replaces the daemons of a cluster one by one. Each new daemon replaces
+// its node's network process and tunnel, and calls and connections keep working.
 func TestUpgradeWithNetworks(t *testing.T) {
 	t.Parallel()
-	c := newNetworked(t)
+	fromLastAnd(t, []string{secondRelease, fifthRelease}, upgradeWithNetworks)
+}
+
+func upgradeWithNetworks(t *testing.T, release string) {
+	c := newNetworked(t, release)
 	m, w := c.m, c.all[3]
 	before, root := c.stored(m[0]), m[0].Ctl("swarm", "ca")
 	unchanged := func(at *bed.Host, when string) {
@@ -49,19 +52,15 @@ func TestUpgradeWithNetworks(t *testing.T) {
 	unchanged(m[0], "with one new manager")
 	c.upgrade(m[1])
 	unchanged(m[2], "with two new managers")
-	c.replicate()
+	if release == lastRelease {
+		c.replicate()
+	}
 	c.upgrade(m[2])
-	testcluster.Await(t, time.Minute, func() error {
-		if out, stderr, code := m[0].Try("status"); code != 0 || strings.Contains(out, "an upgrade is under way") {
-			return fmt.Errorf("status = exit %d\n%s%s", code, out, stderr)
-		}
-		return nil
-	})
+	testcluster.AwaitOutput(t, m[0], "raise apply version", "audit", "ls", "--format", "{{.Action}}")
 	unchanged(m[0], "with all managers new")
 	c.allAnswer() // the old worker works under the new rules
-	upgraded := c.mixServices(w)
 	c.upgrade(w)
-	upgraded()
+	awaitStatus(t, m[0])
 	unchanged(m[1], "with all nodes new")
 	for _, end := range held {
 		if err := end(); err != nil {
@@ -69,15 +68,19 @@ func TestUpgradeWithNetworks(t *testing.T) {
 		}
 	}
 
-	// The next task of db finds the old task's data and the secret, and keeps the braces in its
-	// environment. New nodes join the same root.
+	// The next task of db finds the old task's data and the secret. A service of the second
+	// release keeps the braces in its environment. New nodes join the same root.
 	m[0].Ctl("service", "update", "--force", "db")
 	testcluster.AwaitOutput(c.t, m[0], `starts: first first, password: hunter2`, "service", "logs", "--raw", "db")
-	testcluster.AwaitOutput(c.t, m[0], `^\{\{\.Node\.Hostname\}\}\n$`, "service", "exec", "db", "printenv", "NODE")
+	node := `^w1\n$`
+	if release == secondRelease {
+		node = `^\{\{\.Node\.Hostname\}\}\n$`
+	}
+	testcluster.AwaitOutput(c.t, m[0], node, "service", "exec", "db", "printenv", "NODE")
 	if now := m[0].Ctl("swarm", "ca"); now != root {
 		t.Errorf("swarm ca =\n%s\nwant the root from before the upgrade:\n%s", now, root)
 	}
-	late := c.bed.Hosts([]string{"late"}, bed.WithPrograms(c.old))[0]
+	late := c.bed.Hosts([]string{"late"}, bed.WithPrograms(released(t, lastRelease)))[0]
 	c.bed.Echo(late)
 	late.Join(m[0].Token("worker"), m[0])
 	c.all = append(c.all, late)
@@ -87,8 +90,8 @@ func TestUpgradeWithNetworks(t *testing.T) {
 	testcluster.NoFailedTask(t, m[0].Ctl("service", "ps", "--no-trunc", "web", "db"))
 }
 
-func newNetworked(t *testing.T) *networked {
-	c := &networked{t: t, bed: bed.New(t), old: released(t, secondRelease)}
+func newNetworked(t *testing.T, release string) *networked {
+	c := &networked{t: t, bed: bed.New(t), release: release, old: released(t, release)}
 	c.client = c.bed.Client("client")
 	c.client.Patience(patience)
 	managers, workers := c.bed.Cluster(3, 1, bed.WithPrograms(c.old))
@@ -160,7 +163,7 @@ func (c *networked) holdConnections() (ends []func() error) {
 // network process. Meanwhile a client calls this host, and calls its task through the next host.
 func (c *networked) upgrade(h *bed.Host) {
 	c.t.Helper()
-	if got := networkVersions(h); !slices.Equal(got, []string{secondRelease}) {
+	if got := networkVersions(h); !slices.Equal(got, []string{c.release}) {
 		c.t.Fatalf("versions of the network processes on %s = %q, want the release's", h.Name, got)
 	}
 	next := c.all[(slices.Index(c.all, h)+1)%len(c.all)]
@@ -169,13 +172,15 @@ func (c *networked) upgrade(h *bed.Host) {
 	h.Programs = testcluster.Bin(c.t)
 	h.Start()
 	testcluster.Await(c.t, time.Minute, func() error {
-		if got := networkVersions(h); len(got) != 1 || got[0] == secondRelease {
+		if got := networkVersions(h); len(got) != 1 || got[0] == c.release {
 			return fmt.Errorf("versions of the network processes on %s = %q, want this one", h.Name, got)
 		}
 		return checkTunnels(h)
 	})
 	c.awaitWell()
-	testcluster.AwaitOutput(c.t, c.m[0], `^No problems found`, "network", "check")
+	if c.release == lastRelease {
+		testcluster.AwaitOutput(c.t, c.m[0], `^No problems found`, "network", "check")
+	}
 	for _, end := range loads {
 		if l := end(); !l.SurvivedUpgrade() || len(l.Answers) != len(c.all) {
 			c.t.Errorf("during the upgrade of %s, %d calls failed, and these tasks answered: %v\n%s", h.Name, l.Failures, l.Answers, strings.Join(l.Failed, "\n"))
@@ -183,10 +188,10 @@ func (c *networked) upgrade(h *bed.Host) {
 	}
 }
 
-// awaitWell waits until all nodes are ready and all managers are reachable.
+// awaitWell waits until all nodes are connected and all managers are reachable.
 func (c *networked) awaitWell() {
 	c.t.Helper()
-	testcluster.AwaitOutput(c.t, c.m[0], `^(Ready (Leader|Reachable)\n){3}Ready \n$`, "node", "ls", "--format", "{{.Status}} {{.ManagerStatus}}")
+	testcluster.AwaitOutput(c.t, c.m[0], `^(Ready (Leader|Reachable)\n){3}(Ready|Waiting \(upgrade\)) \n$`, "node", "ls", "--format", "{{.Status}} {{.ManagerStatus}}")
 }
 
 // networkVersions returns the version of each network process that runs on a host.

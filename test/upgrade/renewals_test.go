@@ -17,17 +17,23 @@ type renewing struct {
 	provider *oidctest.Provider
 }
 
-// TestUpgradeWithRenewals replaces the daemons of a cluster of the fourth release one by one. While
-// one manager is old, a new leader makes the changes whose rules differ between the versions.
+// TestUpgradeWithRenewals replaces the daemons of a cluster one by one. While one manager of the
+// last release is left, a new leader runs rounds and evicts a node.
 func TestUpgradeWithRenewals(t *testing.T) {
 	t.Parallel()
-	c := newRenewing(t, fourthRelease)
+	fromLastAnd(t, []string{fourthRelease}, upgradeWithRenewals)
+}
+
+func upgradeWithRenewals(t *testing.T, release string) {
+	c := newRenewing(t, release)
 	m := c.m
-	if *write {
-		c.store("testdata/fourth-release")
+	if *write && release == lastRelease {
+		c.create("limited", "w1", "true", "--mode", "replicated-job", "--job-timeout", "1m")
+		c.robStack("w3")
+		c.store("testdata/sixth-release")
 		return
 	}
-	before := c.stored()
+	before, evicted := c.stored(), []string{"w2"}
 	upgrade := func(hosts ...*testcluster.Host) {
 		t.Helper()
 		for _, h := range hosts {
@@ -38,50 +44,30 @@ func TestUpgradeWithRenewals(t *testing.T) {
 			t.Fatalf("after the upgrade of %s, the cluster has\n%s\nbefore it had\n%s", hosts[0].Name, now, before)
 		}
 	}
-	upgrade(m[0], m[1])
-	c.electNewManager(5)
-	m[0].Tool = ""
-	c.work("mixed")
-	m[2].Tool = ""
-	for _, h := range []*testcluster.Host{m[0], m[2]} {
-		const limited = "service create --detach --name limited --mode replicated-job --job-timeout 1s host true"
-		if _, stderr, code := h.Try(strings.Fields(limited)...); code == 0 || !strings.Contains(stderr, "--job-timeout becomes available") {
-			t.Errorf("%s at %s = exit %d, %s, want a refusal that asks for the upgrade", limited, h.Name, code, stderr)
-		}
+	if release == lastRelease {
+		upgrade(m[0], m[1])
+		c.electNewManager(5)
+		m[0].Tool = ""
+		c.work("mixed")
+		c.evict("w3")
+		m[0].Ctl("service", "rollback", "--detach=false", "client")
+		m[0].Ctl("zone", "update", "--egress-rm", "192.0.2.1:443", "--egress-add", "192.0.2.2:443", "team")
+		awaitSameRecords(t, m[0].Sock, m[2].Sock, api.Kind_KIND_OPERATOR)
+		testcluster.AwaitSuccess(t, &c.dana, "audit", "verify")
+		before, evicted = c.stored(), append(evicted, "w3") // The eviction has added a secret.
+		upgrade(m[2])
+		c.checkAuditCopies()
+		m[0].Tool = c.old
+		c.work("new") // The old worker and the old wardenctl follow the new rules.
+	} else {
+		c.upgradeManagers(5)
 	}
-	m[2].Tool = c.old
-	c.evict("w3")
-	m[0].Ctl("service", "rollback", "--detach", "client")
-	m[0].Ctl("zone", "update", "--egress-rm", "192.0.2.1:443", "--egress-add", "192.0.2.2:443", "team")
-	awaitSameRecords(t, m[0].Sock, m[2].Sock, api.Kind_KIND_OPERATOR)
-	testcluster.AwaitSuccess(t, &c.dana, "audit", "verify")
-	// Under the old rules, the rollback has pinned the password, which would delay the next round.
-	m[0].Ctl("service", "update", "--detach", "--secret-rm", "password", "--secret-add", "password", "client")
-
-	before = c.stored() // The eviction has added a secret.
-	upgrade(m[2])
-	testcluster.AwaitOutput(t, m[0], "raise apply version", "audit", "ls", "--format", "{{.Action}}")
-	for _, node := range []string{"w2", "w3"} { // Both were evicted under the old rules.
+	for _, node := range evicted {
 		testcluster.AwaitOutput(t, m[0], "a thief can still use an old value of secret key-of-"+node, "status")
 	}
-	c.create("limited", "w1", "exec sleep 100000", "--mode", "replicated-job", "--restart-condition", "none", "--job-timeout", "1s")
-	m[0].Tool = c.old
-	// The old wardenctl keeps the limit.
-	m[0].Ctl("service", "update", "--detach", "--env-add", "A=1", "limited")
-	testcluster.AwaitOutput(t, m[0], `Pending.*--job-timeout: its warden is older`, "service", "ps", "--no-trunc", "limited")
-	m[0].Ctl("service", "rm", "limited")
-	c.work("new") // The old worker and the old wardenctl follow the new rules.
-	m[0].Tool = ""
-	if _, stderr, code := m[0].Try("zone", "update", "--ipv6", "allow", "default"); code != 0 || !strings.Contains(stderr, "are upgraded: w1") {
-		t.Errorf("zone update --ipv6 allow = exit %d, %s, want a warning of the old worker", code, stderr)
-	}
-	signer := c.clientAt(m[0], "WARDEN_GUARD_DIR="+c.path("charters"), "WARDEN_SIGN_KEY="+c.path("signer"))
-	signer.refuses("zone update --ipv6 allow pci", "node g1 is too old")
-	m[0].Tool = c.old
 	upgrade(c.w, c.g)
-	// The managers store a node's new version a moment after the node is back.
-	testcluster.AwaitSuccess(t, signer, "zone", "update", "--yes", "--ipv6", "allow", "pci")
-	c.dana.bin = ""
+	m[0].Tool, c.dana.bin = "", ""
+	c.work("upgraded")
 	testcluster.AwaitSuccess(t, &c.dana, "zone", "verify", "--hosts", "g1", "pci")
 	c.rotate("by the new wardenctl")
 	testcluster.AwaitSuccess(t, &c.dana, "audit", "verify")

@@ -45,30 +45,36 @@ func (c *cluster) start(h *testcluster.Host) {
 	}
 }
 
-// well waits until every node is ready, as a manager sees it.
+// well waits until every node is ready or waits for its upgrade, as a manager sees it.
 func (c *cluster) well(at *testcluster.Host, nodes int) {
 	c.t.Helper()
 	testcluster.Await(c.t, time.Minute, func() error {
 		out, stderr, _ := at.Try("node", "ls", "--format", "{{.Hostname}} {{.Status}} {{.ManagerStatus}}")
-		if n := strings.Count(out, " Ready "); n != nodes || strings.Contains(out, "Unreachable") {
+		if n := strings.Count(out, " Ready ") + strings.Count(out, " Waiting (upgrade) "); n != nodes || strings.Contains(out, "Unreachable") {
 			return fmt.Errorf("%d of %d nodes are ready:\n%s%s", n, nodes, out, stderr)
 		}
 		return nil
 	})
 }
 
-// stored is what the cluster keeps for its users, and which tasks run, in the words of the first
-// release's wardenctl.
+// stored is what the cluster keeps for its users, and which tasks run.
 func (c *cluster) stored(at *testcluster.Host) string {
 	c.t.Helper()
 	return describe(at, [][]string{
 		{"secret", "ls", "--format", "{{.ID}} {{.Name}} {{.Version}} {{.Versions}} {{.Users}}"},
-		{"service", "ls", "--format", "{{.ID}} {{.Name}} {{.Replicas}}"},
+		{"service", "ls", "--filter", "name=web", "--format", "{{.ID}} {{.Name}} {{.Replicas}}"},
 		{"zone", "ls", "--format", "{{.ID}} {{.Name}}"},
 		{"service", "ps", "web", "--filter", "desired-state=running", "--format", "{{.ID}} {{.Node}} {{.CurrentState}}"},
-		{"service", "inspect", "--format", "{{json .Spec}}", "web"},
-		{"secret", "inspect", "--format", "{{json .Versions}}", "db"},
+		{"service", "inspect", "--format", "{{.Version.Index}} {{json .Spec.TaskTemplate.ContainerSpec.Env}}", "web"},
 	})
+}
+
+// unchanged fails the test unless a manager shows what stored returned before.
+func (c *cluster) unchanged(at *testcluster.Host, before, when string) {
+	c.t.Helper()
+	if now := c.stored(at); now != before {
+		c.t.Fatalf("%s, asked at %s, the cluster has\n%s\nbefore it had\n%s", when, at.Name, now, before)
+	}
 }
 
 // replicate has a new manager lead an old one through changes of all kinds, and compares what each
@@ -97,7 +103,7 @@ func (c *cluster) replicate() {
 		return nil
 	})
 
-	awaitSameRecords(c.t, m.Sock, old.Sock, api.Kind_KIND_EXPOSURE)
+	awaitSameRecords(c.t, m.Sock, old.Sock, api.Kind_KIND_OPERATOR)
 	m.Ctl("service", "rm", "changes", "fails")
 	testcluster.Await(c.t, time.Minute, func() error { // once the tasks that had it have ended
 		if _, stderr, code := m.Try("secret", "rm", "api"); code != 0 {
@@ -107,123 +113,110 @@ func (c *cluster) replicate() {
 	})
 }
 
-// TestRollingUpgrade replaces the daemons of a cluster of the first release one by one, managers
+// newLocked returns a cluster of a release, with three managers under autolock and the worker w,
+// which runs the service web.
+func newLocked(t *testing.T, release string) (c *cluster, w *testcluster.Host) {
+	c = &cluster{Cluster: testcluster.New(t), t: t, old: released(t, release)}
+	for _, name := range []string{"m1", "m2", "m3"} {
+		c.m = append(c.m, c.HostOf(c.old, name))
+	}
+	m, w := c.m[0], c.HostOf(c.old, "w1")
+	c.key = unlockKey.FindString(m.Ctl("swarm", "init", "--autolock"))
+	if c.key == "" {
+		t.Fatal("swarm init --autolock printed no unlock key")
+	}
+	for _, h := range c.m[1:] {
+		h.Join(m.Token("manager"), m)
+	}
+	w.Join(m.Token("worker"), m)
+	c.well(m, 4)
+
+	m.Ctl("zone", "create", "pci")
+	m.CtlIn(testcluster.Canary+"-1", "secret", "create", "db", "-")
+	m.CtlIn(testcluster.Canary+"-2", "secret", "rotate", "db", "-")
+	m.CtlIn(testcluster.Canary+"-3", "secret", "create", "--zone", "pci", "card", "-")
+	m.Ctl("service", "create", "--name", "web", "--replicas", "3", "--secret", "db", "--env", "MODE=slow",
+		"host", "sh", "-c", "sha256sum /run/secrets/db; exec sleep 100000")
+	testcluster.AwaitRunning(t, m, "web", 3)
+	return c, w
+}
+
+// checkAuditCopies waits until each manager's own copy of the audit log has the same records up to
+// the raise of the apply version.
+func (c *cluster) checkAuditCopies() {
+	c.t.Helper()
+	var logs []string
+	for _, h := range c.m {
+		testcluster.Await(c.t, time.Minute, func() error {
+			out, stderr, _ := h.Try("audit", "ls", "--local", "--format", "{{.Number}} {{.Time}} {{.RequestID}} {{.Action}}")
+			upToRaise, _, found := strings.Cut(out, " raise apply version")
+			if !found {
+				return fmt.Errorf("the audit log of %s is\n%s%s", h.Name, out, stderr)
+			}
+			logs = append(logs, upToRaise)
+			return nil
+		})
+	}
+	if len(slices.Compact(logs)) != 1 {
+		c.t.Errorf("the managers have different audit logs: %q", logs)
+	}
+}
+
+// TestRollingUpgrade replaces the daemons of a cluster of the last release one by one, managers
 // first, as docs/operate/upgrading.md says.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
-	c := &cluster{Cluster: testcluster.New(t), t: t, old: released(t, firstRelease)}
-	for _, name := range []string{"m1", "m2", "m3"} {
-		c.m = append(c.m, c.HostOf(c.old, name))
-	}
-	m, w := c.m, c.HostOf(c.old, "w1")
-	c.key = unlockKey.FindString(m[0].Ctl("swarm", "init", "--autolock"))
-	if c.key == "" {
-		t.Fatal("swarm init --autolock printed no unlock key")
-	}
+	c, w := newLocked(t, lastRelease)
+	m := c.m
 	manager, worker := m[0].Token("manager"), m[0].Token("worker")
-	m[1].Join(manager, m[0])
-	m[2].Join(manager, m[0])
-	w.Join(worker, m[0])
-	c.well(m[0], 4)
-
-	m[0].Ctl("zone", "create", "pci")
-	m[0].CtlIn(testcluster.Canary+"-1", "secret", "create", "db", "-")
-	m[0].CtlIn(testcluster.Canary+"-2", "secret", "rotate", "db", "-")
-	m[0].CtlIn(testcluster.Canary+"-3", "secret", "create", "--zone", "pci", "card", "-")
-	m[0].Ctl("service", "create", "--name", "web", "--replicas", "3", "--secret", "db", "--env", "MODE=slow", "host", "sh", "-c", "sha256sum /run/secrets/db; exec sleep 100000")
-	testcluster.AwaitRunning(t, m[0], "web", 3)
-	m[0].Ctl("service", "create", "--name", "odd", "--replicas", "0", "--secret", "source=db,uid=1000,gid=1000", "--limit-memory", "512", "--limit-cpu", "0.001", "host", "true")
 	before := c.stored(m[0])
-	unchanged := func(at *testcluster.Host, when string) {
-		t.Helper()
-		if now := c.stored(at); now != before {
-			t.Fatalf("%s, asked at %s, the cluster has\n%s\nbefore it had\n%s", when, at.Name, now, before)
-		}
-	}
 
 	// One manager is new, the others are old. Both kinds take orders, and admit nodes of both
 	// kinds.
 	c.restart(m[1], "")
 	c.well(m[1], 4)
-	unchanged(m[1], "with one new manager")
-	unchanged(m[0], "with one new manager")
+	c.unchanged(m[1], before, "with one new manager")
+	c.unchanged(m[0], before, "with one new manager")
 	m[1].Ctl("service", "create", "--name", "by-new", "--secret", "db", "host", "sleep", "100000")
 	testcluster.AwaitRunning(t, m[0], "by-new", 1)
-	m[1].Tool = "" // the new wardenctl
-	m[1].Ctl("service", "rm", "by-new")
-	// the new manager says its version with its next report
-	testcluster.Await(t, time.Minute, func() error {
-		if out := awaitStatus(t, m[1]); !strings.Contains(out, "an upgrade is under way") || !strings.Contains(out, ": m1, m3\n") {
-			return fmt.Errorf("status does not name the managers that are left to upgrade:\n%s", out)
-		}
-		return nil
-	})
-	for _, args := range []string{"network create front", "service create --name shop --publish 8080:80 host true", "swarm update --audit-retention 30d"} {
-		if out, stderr, code := m[1].Try(strings.Fields(args)...); code == 0 || !strings.Contains(stderr, "when all managers are upgraded") {
-			t.Errorf("beside old managers, %s = exit %d, %s%s", args, code, out, stderr)
-		}
-	}
-	m[1].Tool = c.old
-	m[0].Tool = ""
-	awaitStatus(t, m[0])
-	for _, args := range []string{"node ls", "node ps w1", "node inspect w1", "service ls", "service ps web", "service inspect web", "service logs web", "secret ls", "secret inspect db",
-		"zone ls", "swarm unlock-key -q", "service update --env-add C=d odd", "service scale odd=0"} {
+	m[0].Tool = "" // the new wardenctl
+	for _, args := range []string{
+		"node ls", "node ps w1", "node inspect w1", "service ls", "service ps web", "service inspect web", "service logs web", "secret ls",
+		"secret inspect db", "zone ls", "swarm unlock-key -q", "service update --env-add C=d by-new", "service rm by-new",
+	} {
 		if out, stderr, code := m[0].Try(strings.Fields(args)...); code != 0 || out == "" {
 			t.Errorf("the new wardenctl at an old manager: %s = exit %d, %s%s", args, code, out, stderr)
 		}
 	}
 	m[0].Tool = c.old
-	before = c.stored(m[0])
 	c.Host("new-at-old").Join(worker, m[0])
 	c.HostOf(c.old, "old-at-new").Join(worker, m[1])
 	c.well(m[2], 6)
 
 	c.restart(m[0], "")
 	c.well(m[2], 6)
-	unchanged(m[2], "with two new managers")
+	c.unchanged(m[2], before, "with two new managers")
 	c.replicate()
-	unchanged(m[2], "with a new leader")
+	c.unchanged(m[2], before, "with a new leader")
+	testcluster.AwaitOutput(t, m[0], `an upgrade is under way.*: m3\n`, "status")
 	c.restart(m[2], "")
 	c.well(m[0], 6)
-	unchanged(m[0], "with all managers new")
+	c.unchanged(m[0], before, "with all managers new")
+	c.checkAuditCopies()
+	if out := awaitStatus(t, m[0]); strings.Contains(out, "an upgrade is under way") {
+		t.Errorf("after the raise, status says\n%s", out)
+	}
+	m[0].Ctl("service", "create", "--name", "on-old", "--constraint", "node.hostname==w1", "--stop-grace-period", "0s", "host", "sleep", "100000")
+	testcluster.AwaitRunning(t, m[0], "on-old", 1)
 	c.restart(w, "")
 	c.well(m[0], 6)
-	unchanged(m[1], "with the worker new too")
+	c.unchanged(m[1], before, "with the worker new too")
 
 	// The newer rules are in force, and nobody who does not know them is a manager.
-	m[0].Tool = ""
-	testcluster.Await(t, time.Minute, func() error {
-		if out := awaitStatus(t, m[0]); strings.Contains(out, "an upgrade is under way") {
-			return fmt.Errorf("status says\n%s", out)
-		}
-		return nil
-	})
-	// The leader raises the apply version a moment after the last manager has said its version.
-	testcluster.AwaitSuccess(t, m[0], "network", "create", "front")
-	if out := m[0].Ctl("network", "inspect", "front"); !strings.Contains(out, "10.") {
-		t.Errorf("a network has no addresses once all managers are new:\n%s", out)
-	}
-	// The audit log begins with the command that raised the version, on every manager alike.
-	var logs []string
-	for _, h := range m {
-		h.Tool = ""
-		testcluster.Await(t, time.Minute, func() error {
-			out, stderr, _ := h.Try("audit", "ls", "--local", "--format", "{{.Number}} {{.Action}} {{.Time}} {{.RequestID}}")
-			if !strings.HasPrefix(out, "1 raise apply version ") || !strings.Contains(out, " create network ") || strings.Contains(out, " create service ") {
-				return fmt.Errorf("the audit log of %s is\n%s%s", h.Name, out, stderr)
-			}
-			logs = append(logs, out[:strings.Index(out, " create network ")])
-			return nil
-		})
-	}
-	if len(slices.Compact(logs)) != 1 {
-		t.Errorf("the managers have different audit logs: %q", logs)
-	}
-	m[1].Tool, m[2].Tool = c.old, c.old
 	late := c.HostOf(c.old, "late")
 	if _, stderr, code := late.Try("swarm", "join", "--token", manager, m[0].Address); code == 0 || !strings.Contains(stderr, "too old to be a manager") {
-		t.Errorf("a manager of the first release joins = exit %d, %s", code, stderr)
+		t.Errorf("a manager of the last release joins = exit %d, %s", code, stderr)
 	}
 	late.Join(worker, m[0])
 	c.well(m[0], 7)
@@ -231,32 +224,22 @@ func TestRollingUpgrade(t *testing.T) {
 	m[2].Daemon = c.old
 	m[2].Start()
 	_, stderr, code := m[2].TryIn(c.key+"\n", "swarm", "unlock")
-	if log, _ := os.ReadFile(m[2].LogPath); code == 0 || !strings.Contains(stderr+string(log), fmt.Sprintf("format %d is not known here", warden.ApplyVersion)) {
-		t.Errorf("the first release opens a log with newer rules = exit %d, %s", code, stderr)
+	if log, _ := os.ReadFile(m[2].LogPath); code == 0 || !strings.Contains(stderr+string(log), fmt.Sprintf("has format %d", warden.ApplyVersion)) {
+		t.Errorf("the last release opens a log with newer rules = exit %d, %s", code, stderr)
 	}
 	c.restart(m[2], "")
 	c.well(m[0], 7)
-	unchanged(m[2], "after a downgrade that was refused")
+	c.unchanged(m[2], before, "after a downgrade that was refused")
 
 	// Old tokens and the old wardenctl go on.
-	m[0].Tool = c.old
-	// what is refused in new services does not tie up those that have it
-	m[0].Ctl("service", "update", "--label-add", "kept=yes", "--env-add", "A=b", "odd")
-	m[0].Ctl("service", "scale", "odd=2")
-	m[0].Ctl("service", "scale", "odd=0")
 	fresh := c.Host("m4")
 	fresh.Tool = c.old
 	fresh.Join(manager, m[0])
 	c.well(m[0], 8)
-	unchanged(fresh, "at a new manager")
+	c.unchanged(fresh, before, "at a new manager")
 
-	// The root of the first release is replaced, once no node is of that release. Such a node can
-	// join under the new root.
+	// The old workers follow a rotation of the root.
 	m[0].Tool = ""
-	if _, stderr, code := m[0].Try("swarm", "ca", "--rotate"); code == 0 || !strings.Contains(stderr, "cannot change its root: late, old-at-new") {
-		t.Fatalf("a root rotation beside old workers = exit %d, %s", code, stderr)
-	}
-	m[0].Ctl("node", "rm", "--force", "late", "old-at-new")
 	m[0].Ctl("swarm", "ca", "--rotate", "--detach")
 	testcluster.Await(t, 2*time.Minute, func() error {
 		if out, stderr, _ := m[0].Try("swarm", "ca", "--status"); !strings.Contains(out, "ended at") {
@@ -264,6 +247,5 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		return nil
 	})
-	c.HostOf(c.old, "last").Join(m[0].Token("worker"), m[0])
-	c.well(m[0], 7)
+	c.well(m[0], 8)
 }

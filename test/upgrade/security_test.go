@@ -48,50 +48,40 @@ func (o *operator) Ctl(args ...string) string {
 	return out
 }
 
-// TestUpgradeWithGuardedZone replaces the daemons of a cluster of the third release one by one, and
-// then the wardenctl of its operator. No task is replaced, and all keys and files keep working.
+// TestUpgradeWithGuardedZone replaces the daemons of a cluster one by one, and then the wardenctl
+// of its operator. No task is replaced, and all keys and files keep working.
 func TestUpgradeWithGuardedZone(t *testing.T) {
 	t.Parallel()
-	c := newSecured(t, thirdRelease)
+	fromLastAnd(t, []string{thirdRelease, fifthRelease}, upgradeWithGuardedZone)
+}
+
+func upgradeWithGuardedZone(t *testing.T, release string) {
+	c := newSecured(t, release)
 	m := c.m
-	if *write {
-		c.store("testdata/third-release")
-		return
-	}
-	before := c.stored()
-	check := func(h *testcluster.Host) {
+	before, bundle := c.stored(), c.dana.Ctl("identity", "bundle")
+	upgrade := func(h *testcluster.Host) {
 		t.Helper()
+		c.restart(h, "")
 		c.well(m[0], 5)
 		if now := c.stored(); now != before {
 			t.Fatalf("after the upgrade of %s, the cluster has\n%s\nbefore it had\n%s", h.Name, now, before)
 		}
 	}
-	upgrade := func(h *testcluster.Host) {
-		t.Helper()
-		c.restart(h, "")
-		check(h)
+	if release == lastRelease {
+		upgrade(m[0])
+		upgrade(m[1])
+		c.replicate()
+		upgrade(m[2])
+	} else {
+		c.upgradeManagers(5)
 	}
-	upgrade(m[0])
-	upgrade(m[1])
-	c.replicate()
-	c.refusesRounds()
-	c.composeBesideOldManager()
-	upgrade(m[2])
-	testcluster.Await(t, time.Minute, func() error {
-		out, stderr, _ := m[0].Try("audit", "ls", "--format", "{{.Action}}")
-		if !strings.Contains(out, "raise apply version") {
-			return fmt.Errorf("the apply version is not yet %d:\n%s%s", warden.ApplyVersion, out, stderr)
-		}
-		return nil
-	})
+	c.checkAuditCopies()
+	if now := c.dana.Ctl("identity", "bundle"); now != bundle {
+		t.Errorf("the trust bundle is\n%s\nbefore it was\n%s", now, bundle)
+	}
 	c.rotate("under the new rules") // The old guarded node follows the old wardenctl.
-	c.certifyOnOldNode()
-	composed := c.composeOnOldNodes()
-	upgraded := c.mixRounds()
-	c.restart(c.w, "")
-	composed()
-	upgraded()
-	check(c.w)
+	c.renewOnOldNode()
+	upgrade(c.w)
 	upgrade(c.g)
 	c.rotate("on the new node")
 
@@ -108,19 +98,19 @@ func TestUpgradeWithGuardedZone(t *testing.T) {
 		t.Errorf("the new wardenctl shows\n%s\nthe old one showed\n%s", now, before)
 	}
 
-	// The task that the old node has started gets its renewals, although it lacks the newer files.
+	// The task that the old node has started gets its renewals.
 	c.dana.Ctl("identity", "rotate", "--overlap", "0")
 	c.awaitHostName("web")
 	testcluster.NoFailedTask(t, c.dana.Ctl("service", "ps", "--no-trunc", "web", "app_db"))
 }
 
-// certifyOnOldNode checks that the old worker accepts a certificate with a service's host name.
-func (c *secured) certifyOnOldNode() {
+// renewOnOldNode checks that the task of web gets a new certificate while its worker is old.
+func (c *secured) renewOnOldNode() {
 	c.t.Helper()
-	c.m[0].Ctl("service", "create", "--detach", "--name", "late", "--constraint", "node.hostname==w1", "--identity",
-		"--stop-grace-period", "0s", "host", "sleep", "100000")
-	c.awaitHostName("late")
-	c.m[0].Ctl("service", "rm", "late")
+	renewals := func() int { return strings.Count(c.m[0].Ctl("service", "logs", "--raw", "web"), "\n") }
+	before := renewals()
+	c.m[0].Ctl("identity", "rotate", "--overlap", "0")
+	testcluster.Until(c.t, "the task has a new certificate", func() bool { return renewals() > before })
 }
 
 // awaitHostName waits until the task of a service has a certificate for the service's host name.
@@ -178,10 +168,10 @@ func newSecured(t *testing.T, release string) *secured {
 	m.Ctl("network", "create", "--attachable", "Front")
 	m.Ctl("service", "create", "--detach", "--name", "web", "--constraint", "node.hostname==w1", "--identity", "--secret", "session",
 		"--config", "source=site,target=/run/site", "--env", "NODE={{.Node.Hostname}}", "--mount", "source=data,target=/data",
-		"--stop-grace-period", "0s", "host", "sleep", "100000")
+		"--stop-grace-period", "0s", "host", "sh", "-c", printChanges("cksum <"+warden.IdentityDir+"/svid.pem"))
 	dana.Ctl("secret", "create", "--zone", "pci", "card", c.file("card", "first"))
 	dana.Ctl("service", "create", "--detach", "--zone", "pci", "--name", "pay", "--secret", "source=card,on-change=none",
-		"--stop-grace-period", "0s", "host", "sh", "-c", `while sleep 0.2; do v=$(cat /run/secrets/card); [ "$v" = "$was" ] || echo "$v"; was=$v; done`)
+		"--stop-grace-period", "0s", "host", "sh", "-c", printChanges("cat /run/secrets/card"))
 	c.file("password", storedPassword)
 	c.file("stack.yml", `
 services:
@@ -198,6 +188,11 @@ secrets: {password: {file: password}}
 	dana.Ctl("backup", "create", c.path("cluster.age"))
 	testcluster.AwaitSuccess(t, dana, "audit", "verify")
 	return c
+}
+
+// printChanges returns a script that prints the output of a command whenever that output changes.
+func printChanges(command string) string {
+	return `while sleep 0.2; do v=$(` + command + `); [ "$v" = "$was" ] || echo "$v"; was=$v; done`
 }
 
 func (c *secured) path(name string) string { return filepath.Join(c.dir, name) }
@@ -223,7 +218,6 @@ func (c *secured) stored() string {
 		{"operator", "ls", "--format", "{{.ID}} {{.Name}}"},
 		{"secret", "ls", "--format", "{{.ID}} {{.Name}} {{.Users}}"},
 		{"volume", "ls", "--format", "{{.Name}} {{.Node}}"},
-		{"identity", "bundle"},
 		{"audit", "key"},
 		{"service", "inspect", "--format", "{{json .Spec}}", "web", "app_db"},
 		{"service", "ps", "--format", "{{.ID}} {{.Node}} {{.CurrentState}}", "web", "pay", "app_db"},

@@ -30,7 +30,7 @@ import (
 // The file view in each folder has the records as the release itself read them. A checkout of the
 // release writes that file, with this test in place and the flag -write.
 func TestStored(t *testing.T) {
-	for _, release := range []string{"first-release", "second-release", "third-release", "fourth-release", "fifth-release"} {
+	for _, release := range []string{"first-release", "second-release", "third-release", "fourth-release", "fifth-release", "sixth-release"} {
 		t.Run(release, func(t *testing.T) { openStored(t, filepath.Join("testdata", release)) })
 	}
 }
