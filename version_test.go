@@ -4,15 +4,20 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"maps"
+	"path"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+
+	"warden"
 )
 
 // applyVersionName matches the names of the variables, fields and methods that hold an apply
 // version.
-var applyVersionName = regexp.MustCompile(`^(version|rules|(Get)?[aA]pplyVersion|CommonVersion)$`)
+var applyVersionName = regexp.MustCompile(`^(version|rules|(Get)?[aA]pplyVersion)$`)
 
 // isApplyVersion reports whether e is an apply version, or the minimum or maximum of such a
 // version.
@@ -60,4 +65,44 @@ func TestVersionsAreNamed(t *testing.T) {
 			}
 		}
 	})
+}
+
+// oldVersionsOutsideTheApply lists the files that may name an old version although the apply does
+// not import them, each with its reason.
+var oldVersionsOutsideTheApply = map[string]string{}
+
+// TestOldVersionsStayOnTheApplyPath checks that only the apply, and the packages that it imports,
+// name a version up to warden.OldestVersion. No other code runs under the rules of such a version,
+// so a gate there is dead code.
+func TestOldVersionsStayOnTheApplyPath(t *testing.T) {
+	isOld := map[string]bool{}
+	for _, m := range regexp.MustCompile(`(?m)^\t(\w+Version) = (\d+)$`).FindAllStringSubmatch(document(t, "version.go"), -1) {
+		version, _ := strconv.Atoi(m[2])
+		isOld[m[1]] = version <= warden.OldestVersion
+	}
+	if !isOld["NetworksVersion"] {
+		t.Fatal("found no constants in version.go")
+	}
+	const apply = "store/state"
+	graph, constant := readImports(t), regexp.MustCompile(`\bwarden\.(\w+Version)\b`)
+	unused := maps.Clone(oldVersionsOutsideTheApply)
+	sources(t, func(file, text string) {
+		pkg := path.Dir(file)
+		isTest := strings.HasSuffix(file, "_test.go") || strings.HasPrefix(file, "test/") || pkg == "store/storetest"
+		if isTest || pkg == apply {
+			return
+		}
+		for _, m := range constant.FindAllStringSubmatch(text, -1) {
+			if !isOld[m[1]] || graph.shortestChain(apply, map[string]bool{pkg: true}) != nil {
+				continue
+			}
+			delete(unused, file)
+			if oldVersionsOutsideTheApply[file] == "" {
+				t.Errorf("%s names %s, which every cluster that accepts changes has reached: delete the gate", file, m[0])
+			}
+		}
+	})
+	for file := range unused {
+		t.Errorf("%s names no old version: remove it from oldVersionsOutsideTheApply", file)
+	}
 }
