@@ -60,7 +60,4 @@ func testAddedAddresses(t *testing.T) {
 	}
 	_, err := call(t.Context(), w.Server, "UpdateNode", &api.UpdateNodeRequest{Reference: "w1", AddressesAdd: []string{"eth1"}})
 	wantError(t, "adding what is no address", err, warden.CodeInvalid, "eth1")
-	old := newWorldOf(t, 3, a)
-	_, err = call(t.Context(), old.Server, "UpdateNode", &api.UpdateNodeRequest{Reference: "w1", AddressesAdd: []string{"198.51.100.1"}})
-	wantError(t, "adding an address while a manager is older", err, warden.CodeUnsupported, "upgraded")
 }

@@ -6,7 +6,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/store/storetest"
 )
 
 // Only a waiting node can be approved. For any other node, the error says why it needs no approval,
@@ -38,8 +37,4 @@ func TestApproveNode(t *testing.T) {
 	}
 	do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: waits.Id, Force: true})
 	wantError(t, "a removed node", approve(waits.Id), warden.CodeEvicted, "was removed")
-
-	old := newWorldOf(t, 3, storetest.Manager(warden.NewID()), ended("waits", 200*day))
-	_, err := call(t.Context(), old.Server, "ApproveNode", &api.ReferenceRequest{Reference: "waits"})
-	wantError(t, "beside older managers", err, warden.CodeUnsupported, "older managers")
 }

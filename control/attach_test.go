@@ -27,7 +27,7 @@ func attachOn(ctx context.Context, s *control.Server, start *api.ExecStart) erro
 func TestAttachAndSignalRefuse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w1, old := worker("w1"), worker("old")
-		w1.Description, old.Description = &api.NodeDescription{ApplyVersion: warden.RunVersion}, &api.NodeDescription{ApplyVersion: warden.RunVersion - 1}
+		w1.Description, old.Description = &api.NodeDescription{ApplyVersion: warden.OldestVersion}, &api.NodeDescription{ApplyVersion: warden.OldestVersion - 1}
 		web := storetest.Service("web", warden.DefaultZone)
 		runs, rejected, onOld, waits := storetest.Placed(storetest.Task(web, 1), w1.Id), storetest.Placed(storetest.Task(web, 2), w1.Id), storetest.Placed(storetest.Task(web, 3), old.Id), storetest.Task(web, 4)
 		runs.Status.State, rejected.Status = api.TaskState_TASK_RUNNING, &api.TaskStatus{State: api.TaskState_TASK_REJECTED, Error: "no such image"}
@@ -43,7 +43,7 @@ func TestAttachAndSignalRefuse(t *testing.T) {
 		}{
 			{"nothing", warden.CodeNotFound, "service ps"},
 			{rejected.Id, warden.CodeConflict, "task web.2 on node w1: the task has ended: its state is rejected: no such image"},
-			{onOld.Id, warden.CodeUnsupported, "upgrade the node"},
+			{onOld.Id, warden.CodeUnsupported, "upgrade Warden on that node"},
 			{runs.Id, warden.CodeUnavailable, "node ls"},
 		} {
 			wantError(t, "Attach", attachOn(t.Context(), s, &api.ExecStart{Reference: c.task}), c.code, c.text)
@@ -55,13 +55,6 @@ func TestAttachAndSignalRefuse(t *testing.T) {
 		wantError(t, "Exec that claims to attach", err, warden.CodeInvalid, "names no program")
 		_, err = call(t.Context(), s, "SignalTask", &api.SignalRequest{Reference: waits.Id, Signal: "9"})
 		wantError(t, "SignalTask without a node", err, warden.CodeConflict, "has no node")
-
-		w = newWorldOf(t, warden.RunVersion-1)
-		w.config.OpenExec, w.config.Signal = openScripted, func(context.Context, string, *api.SignalRequest) error { return nil }
-		s = control.New(w.config)
-		wantError(t, "Attach", attachOn(t.Context(), s, &api.ExecStart{Reference: "task"}), warden.CodeUnsupported, "upgrade all managers")
-		_, err = call(t.Context(), s, "SignalTask", &api.SignalRequest{Reference: "task", Stop: true})
-		wantError(t, "SignalTask", err, warden.CodeUnsupported, "upgrade all managers")
 	})
 }
 

@@ -80,7 +80,6 @@ func TestExportAudit(t *testing.T) {
 		}
 	}
 	wantError(t, "ExportAudit(from a record to come)", w.exportTo(t.Context(), &api.ExportAuditRequest{From: 1 << 63}, nil), warden.CodeNotFound, "the log ends with record")
-	wantError(t, "ExportAudit(before the upgrade)", newWorldOf(t, warden.AuditVersion-1).exportTo(t.Context(), &api.ExportAuditRequest{}, nil), warden.CodeUnsupported, "upgraded")
 }
 
 // TestFollowAuditOverANewKey: the old key signs nothing from the record of its replacement on.

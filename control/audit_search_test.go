@@ -81,8 +81,6 @@ func TestSearchAuditFilters(t *testing.T) {
 	}
 	_, _, err := searched(t, w, &api.SearchAuditRequest{Object: strings.Repeat("x", 1025)})
 	wantError(t, "a long filter", err, warden.CodeTooLarge, "1024")
-	_, _, err = searched(t, newWorldOf(t, warden.AuditVersion-1), &api.SearchAuditRequest{})
-	wantError(t, "a search before the upgrade", err, warden.CodeUnsupported, "upgrade all managers")
 }
 
 func TestSearchAuditTailAndPieces(t *testing.T) {

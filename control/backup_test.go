@@ -14,7 +14,6 @@ import (
 	"warden/api"
 	"warden/control"
 	"warden/store"
-	"warden/store/storetest"
 	"warden/test/agetest"
 )
 
@@ -53,17 +52,6 @@ func TestBackupRecipients(t *testing.T) {
 	}
 	add(&api.AddBackupRecipientRequest{Key: hybrid.Recipient().String()}, warden.CodeInvalid, warden.BackupRecipientsMax-1)
 	add(&api.AddBackupRecipientRequest{Key: hybrid.Recipient().String(), Replace: true}, "", 1)
-}
-
-func TestBackupsWaitForTheUpgrade(t *testing.T) {
-	w, grants := newWorldOf(t, warden.BackupVersion-1), []*api.Grant{{Role: "backup"}}
-	_, err := call(t.Context(), w.Server, "AddBackupRecipient", newRecipient(t))
-	wantError(t, "AddBackupRecipient", err, warden.CodeUnsupported)
-	_, err = call(t.Context(), w.Server, "InviteOperator", &api.InviteOperatorRequest{Name: "cron", Grants: grants})
-	wantError(t, "InviteOperator", err, warden.CodeUnsupported)
-	_, err = w.store.Propose(t.Context(), storetest.Command(store.Put(&api.Operator{Id: warden.NewID(), Name: "cron", Grants: grants}, 0)))
-	wantError(t, "Propose", err, warden.CodeInvalid, "no role")
-	wantError(t, "CreateBackup", takeBackup(t, w.Server, backupClient{}), warden.CodeUnsupported)
 }
 
 // backupClient is the client's end of CreateBackup.

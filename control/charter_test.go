@@ -65,7 +65,6 @@ func TestManagersKeepOneSoundChain(t *testing.T) {
 	do[*api.ChangeReply](t, w.Server, "CreateSecret", &api.CreateSecretRequest{Name: "seen", Zones: []string{"vault"}, Data: []byte("x")})
 	w.refuses(t, "PushCharter", other, "secret seen")
 	w.refuses(t, "PushCharter", pushOf(guardtest.New(t, "default")), "cannot be guarded")
-	newWorldOf(t, warden.GuardVersion-1).refuses(t, "PushCharter", other, "upgrade all managers")
 }
 
 func TestManagersRefuseWhatIsNotSigned(t *testing.T) {

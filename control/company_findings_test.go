@@ -83,7 +83,7 @@ func TestFindingsOnTheExpiryOfACompanyCA(t *testing.T) {
 	} {
 		w.setCompanyCAs(c.issuers...)
 		for _, who := range []string{"ada", "vic"} {
-			got := slices.DeleteFunc(w.companyFindings(who), func(line string) bool { return strings.Contains(line, "old-nodes") })
+			got := w.companyFindings(who)
 			if wantText(t, name+", for "+who, got, c.want...); len(got) != min(1, len(c.want)) {
 				t.Errorf("%s: %s gets %q, want %q", name, who, got, c.want)
 			}
@@ -128,24 +128,6 @@ func TestFindingsOnAnExposedCompanyCA(t *testing.T) {
 		issuer("0D", 0, api.CompanyExposure_COMPANY_EXPOSURE_REMOVED))
 	wantText(t, "after an ordinary removal", w.companyFindings("ada"), "warning known", "serial 0D", "!problem", "!serial 0C")
 	wantText(t, "the list after an ordinary removal", w.stolen("ada"), "!company")
-}
-
-func TestOldNodesWithCompanyTasksAreNamed(t *testing.T) {
-	w := newCompanyCache(t, func(*api.Service, []*api.Task) {})
-	w.setCompanyCAs(storetest.CompanyIssuer("0A", time.Now().UnixNano()))
-	for version, want := range map[uint32][]string{
-		warden.CompanyCAVersion - 1: {"warning old-nodes: tasks of cache get no", "upgraded: box", "!pci-1"},
-		warden.CompanyCAVersion:     {"!old-nodes"},
-	} {
-		for _, n := range w.store.View().Nodes() {
-			n = api.Clone(n)
-			n.Description = &api.NodeDescription{ApplyVersion: version}
-			if n.Zone == "pci" {
-				storetest.Propose(t, w.store, store.Put(n, n.Meta.Version))
-			}
-		}
-		wantText(t, "the findings", w.companyFindings("vic"), want...)
-	}
 }
 
 func TestHeldRestartsOfCompanyTasks(t *testing.T) {

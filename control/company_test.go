@@ -36,8 +36,6 @@ func TestRefusedChangesOfTheCompanyCA(t *testing.T) {
 	wantError(t, "with another field", err, warden.CodeInvalid, "cannot change settings")
 	_, err = call(t.Context(), w.Server, "UpdateCluster", &api.UpdateClusterRequest{CompanyCa: &api.CompanyChange{}})
 	wantError(t, "without a change", err, warden.CodeInvalid, "names no change")
-	_, err = call(t.Context(), newWorldOf(t, warden.CompanyCAVersion-1).Server, "UpdateCluster", companyRequest())
-	wantError(t, "with older managers", err, warden.CodeUnsupported, "upgraded")
 
 	gone := storetest.Manager(warden.NewID())
 	gone.Hostname = "gone"

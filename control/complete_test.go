@@ -14,23 +14,19 @@ import (
 )
 
 // A manager stores a completed spec unchanged, except for the IDs of the objects that the spec
-// names. This holds for new services and for updates, in every apply version.
+// names. This holds for new services and for updates, in each apply version that accepts changes.
 func TestCompletedSpecIsStoredUnchanged(t *testing.T) {
 	worlds := map[uint32]*world{}
-	for version := uint32(1); version <= warden.ApplyVersion; version++ {
+	for version := uint32(warden.OldestVersion); version <= warden.ApplyVersion; version++ {
 		w := newWorldOf(t, version)
 		do[*api.ChangeReply](t, w.Server, "CreateSecret", &api.CreateSecretRequest{Name: "db", Data: []byte("value")})
-		if version >= warden.NetworksVersion {
-			do[*api.ChangeReply](t, w.Server, "CreateNetwork", &api.CreateNetworkRequest{Name: "back", Zones: []string{warden.DefaultZone, "pci"}})
-		}
-		if version >= warden.ContainersVersion {
-			do[*api.ChangeReply](t, w.Server, "CreateConfig", &api.CreateSecretRequest{Name: "conf", Data: []byte("value")})
-		}
+		do[*api.ChangeReply](t, w.Server, "CreateNetwork", &api.CreateNetworkRequest{Name: "back", Zones: []string{warden.DefaultZone, "pci"}})
+		do[*api.ChangeReply](t, w.Server, "CreateConfig", &api.CreateSecretRequest{Name: "conf", Data: []byte("value")})
 		worlds[version] = w
 	}
 	services := 0
 	rapid.Check(t, func(t *rapid.T) {
-		opt := servicespec.Options{ApplyVersion: rapid.Uint32Range(1, warden.ApplyVersion).Draw(t, "version")}
+		opt := servicespec.Options{ApplyVersion: rapid.Uint32Range(warden.OldestVersion, warden.ApplyVersion).Draw(t, "version")}
 		services++
 		w, name := worlds[opt.ApplyVersion], fmt.Sprint("s", services)
 		for range 2 {

@@ -50,9 +50,6 @@ type (
 
 // Server answers calls. Safe for concurrent use.
 type Server struct {
-	// With this field and the methods in deprecated.go, a Server is itself an api.ControlServer.
-	api.UnimplementedControlServer
-
 	core *core.Server
 }
 

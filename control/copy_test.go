@@ -12,22 +12,6 @@ import (
 	"warden/store/storetest"
 )
 
-func TestCopyAndTopNeedNewVersions(t *testing.T) {
-	old, web := worker("old"), storetest.Service("web", warden.DefaultZone)
-	old.Description = &api.NodeDescription{ApplyVersion: warden.CopyVersion - 1}
-	task := storetest.Placed(storetest.Task(web, 1), old.Id)
-	for hint, w := range map[string]*world{
-		"upgrade the node": newWorld(t, old, web, task), "upgrade all managers": newWorldOf(t, warden.CopyVersion-1),
-	} {
-		w.config.OpenExec = openScripted
-		s := control.New(w.config).As(root)
-		for name, open := range map[string]func(api.Control_ExecServer) error{"Copy": s.Copy, "Top": s.Top} {
-			err := open(&operator{ctx: t.Context(), input: []*api.ExecInput{{Of: &api.ExecInput_Start{Start: copyOf(task.Id)}}}})
-			wantError(t, name, api.FromError(err), warden.CodeUnsupported, hint)
-		}
-	}
-}
-
 // Copy is refused wherever Exec is. Top needs only the right to read, and so carries no command.
 func TestCopyAndTopAreDecided(t *testing.T) {
 	w := newStaffed(t)

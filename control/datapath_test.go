@@ -35,9 +35,9 @@ func TestDataPathPort(t *testing.T) {
 		op.GetDescribeNode().Description.ApplyVersion = version
 		storetest.Propose(t, w.store, op)
 	}
-	describeAs(warden.DataPathVersion - 1)
-	wantError(t, "moving with an old worker", move(4000), warden.CodeUnsupported, "would ignore the data path port: w1")
-	describeAs(warden.DataPathVersion)
+	describeAs(warden.OldestVersion - 1)
+	wantError(t, "moving with an old worker", move(4000), warden.CodeUnsupported, "may ignore the data path port: w1")
+	describeAs(warden.OldestVersion)
 	for port, want := range map[uint32]string{1023: "out of range", 65535: "out of range", 1<<32 - 1: "out of range", warden.PassPort: "7790 inside", warden.PassPort - 1: "7790 inside"} {
 		wantError(t, "moving to a bad port", move(port), warden.CodeInvalid, want)
 	}
@@ -69,12 +69,9 @@ func TestDataPathPort(t *testing.T) {
 	wantError(t, "storing another port with the same epoch", err, warden.CodeInvalid, "needs a new tunnel epoch")
 }
 
-func TestDataPathPortNeedsItsRules(t *testing.T) {
+// Older managers stored the field without a check, so its value must not outlast the upgrade.
+func TestTheUpgradeDropsAnUncheckedDataPathPort(t *testing.T) {
 	w := newWorldOf(t, warden.DataPathVersion-1)
-	_, err := call(t.Context(), w.Server, "UpdateCluster", &api.UpdateClusterRequest{DataPathPort: 4000})
-	wantError(t, "moving under older rules", err, warden.CodeUnsupported, "older managers")
-
-	// Older managers store the field without a check, so its value must not outlast the upgrade.
 	for _, change := range []func(*api.Cluster){
 		func(c *api.Cluster) { c.DataPathPort = 1 },
 		func(c *api.Cluster) { c.ApplyVersion = warden.DataPathVersion },

@@ -15,12 +15,6 @@ func TestDockerFieldsAreStored(t *testing.T) {
 	request.Spec.DockerFields = fields
 	name := request.Spec.Name
 
-	old := newWorldOf(t, warden.DockerFieldsVersion-1)
-	do[*api.ChangeReply](t, old.Server, "CreateService", request)
-	if got := old.store.View().ServiceByName(name).Spec.DockerFields; got != nil {
-		t.Errorf("docker_fields under older rules = %q, want none", got)
-	}
-
 	w := newWorld(t)
 	do[*api.ChangeReply](t, w.Server, "CreateService", request)
 	before := w.store.View().ServiceByName(name)
@@ -43,9 +37,7 @@ func TestDockerFieldsAreStored(t *testing.T) {
 	}
 }
 
-func TestNoNewPrivilegesNeedsUpgradedManagers(t *testing.T) {
+func TestNoNewPrivilegesIsAccepted(t *testing.T) {
 	request := task(func(s *api.TaskSpec) { s.Container = &api.Container{NoNewPrivileges: true} })
 	do[*api.ChangeReply](t, newWorld(t).Server, "CreateService", request)
-	_, err := call(t.Context(), newWorldOf(t, warden.NoNewPrivilegesVersion-1).Server, "CreateService", request)
-	wantError(t, "no-new-privileges under older rules", err, warden.CodeUnsupported, "no-new-privileges", "wardenctl status")
 }

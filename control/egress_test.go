@@ -15,19 +15,11 @@ import (
 	"warden/store/storetest"
 )
 
-func TestEgressListNeedsItsVersion(t *testing.T) {
-	w := newWorldOf(t, warden.EgressVersion-1)
-	_, err := call(t.Context(), w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "pci", EgressAdd: []string{"10.1.2.3"}})
-	wantError(t, "UpdateZone", err, warden.CodeUnsupported, "older managers")
-	_, err = call(t.Context(), w.Server, "CreateZone", &api.CreateZoneRequest{Name: "edge", TaskPolicy: &api.TaskPolicy{EgressListed: true}})
-	wantError(t, "CreateZone", err, warden.CodeUnsupported, "older managers")
-}
-
 // egressWorld has services in the zone default: web and vault on the node new, late on the node
 // old, and agent on the host network.
 func egressWorld(t *testing.T) *world {
 	upgraded, older := linked("new", 1), linked("old", 2)
-	upgraded.Description.ApplyVersion, older.Description.ApplyVersion = warden.EgressVersion, warden.EgressVersion-1
+	upgraded.Description.ApplyVersion, older.Description.ApplyVersion = warden.OldestVersion, warden.OldestVersion-1
 	upgraded.Ip = "192.0.2.1"
 	stranger := linked("stranger", 3)
 	stranger.Zone, stranger.Ip = "pci", "192.0.2.3"
@@ -43,13 +35,13 @@ func egressWorld(t *testing.T) *world {
 
 func TestEgressListSaysWhatEscapesIt(t *testing.T) {
 	w := egressWorld(t)
-	escapes := []string{"of service agent, which use the host network", "of service late on the older node old"}
+	escapes := []string{"of service agent, which use the host network"}
 	for _, c := range []struct {
 		request *api.UpdateZoneRequest
 		want    []string
 	}{
 		{&api.UpdateZoneRequest{EgressAdd: []string{"10.1.2.3:5432", "10.1.0.0/16"}}, []string{"has no effect until"}},
-		{&api.UpdateZoneRequest{EgressListed: new(true)}, append([]string{"cannot start new ones: agent", "until they are upgraded: "}, escapes...)},
+		{&api.UpdateZoneRequest{EgressListed: new(true)}, append([]string{"cannot start new ones: agent", "until they are upgraded: old"}, escapes...)},
 		{&api.UpdateZoneRequest{HostNetworkForbidden: new(false)}, []string{"stays forbidden"}},
 		{&api.UpdateZoneRequest{EgressRemove: []string{"10.1.2.3:5432", "10.2.0.1"}},
 			[]string{"still allow these: 10.1.2.3:5432/tcp by 10.1.0.0/16", "does not have these: 10.2.0.1"}},
@@ -69,14 +61,13 @@ func TestEgressListSaysWhatEscapesIt(t *testing.T) {
 	zone := api.Clone(w.store.View().Zone("default"))
 	zone.TaskPolicy.ProtectedServices = []*api.ProtectedService{{Name: "agent", HostNetwork: true}}
 	storetest.Propose(t, w.store, store.Delete(w.store.View().ServiceByName("agent")), store.Put(zone, zone.Meta.Version))
-	if unwell := zones.EgressEscapes(w.store.View()); !slices.EqualFunc(unwell, escapes[1:], strings.Contains) {
-		t.Errorf("EgressEscapes() with an allowance = %q, want %q", unwell, escapes[1:])
+	if unwell := zones.EgressEscapes(w.store.View()); len(unwell) > 0 {
+		t.Errorf("EgressEscapes() with an allowance = %q, want none", unwell)
 	}
 }
 
 func TestEgressListWarnsOfSharesLogServersEnginesAndAbsentNodes(t *testing.T) {
 	here, away := linked("here", 1), linked("away", 2)
-	here.Description.ApplyVersion, away.Description.ApplyVersion = warden.EgressVersion, warden.EgressVersion
 	files, logs, proxy := storetest.Service("files", "default"), storetest.Service("logs", "default"), storetest.Service("proxy", "default")
 	files.Spec.Task.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Target: "/data",
 		DriverOptions: map[string]string{"type": "nfs", "device": "nas:/data"}}}
@@ -126,7 +117,7 @@ func TestNetworkCheckNamesTheRuleForAnAddress(t *testing.T) {
 		{"web", "10.64.9.9:443", "within a shared network", ""},
 		{"web", "[2001:db8::1]:443", "no IPv6", ""},
 		{"vault", "10.1.2.3:5432", "networks are internal", ""},
-		{"late", "10.1.2.3:5432", "ignores the egress list", ""},
+		{"late", "10.1.2.3:5432", "may not enforce newer rules", ""},
 		{"agent", "10.1.2.3:22", "", "no rule of Warden limits"},
 	} {
 		request := &api.DiagnoseNetworkRequest{Services: []string{c.service}, Destination: c.to}

@@ -85,8 +85,6 @@ func TestPastEventsJoinLiveOnes(t *testing.T) {
 	if want := []string{"z0", "z1", "z2", "z3", "z4", "z5"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("Events = %q, %v, want %q", got, err, want)
 	}
-	err = newWorldOf(t, warden.AuditVersion-1).As(root).Events(&api.EventsRequest{SinceNs: 1}, &stream[api.Event]{ctx: t.Context()})
-	wantError(t, "past events before the upgrade", api.FromError(err), warden.CodeUnsupported, "upgrade all managers")
 }
 
 func TestPastEventsKeepToZones(t *testing.T) {

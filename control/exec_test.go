@@ -84,7 +84,7 @@ func execOn(t *testing.T, s *control.Server, start *api.ExecStart, more ...*api.
 func TestExec(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w1, old := worker("w1"), worker("old")
-		w1.Description, old.Description = &api.NodeDescription{ApplyVersion: warden.ExecVersion}, &api.NodeDescription{ApplyVersion: warden.ExecVersion - 1}
+		w1.Description, old.Description = &api.NodeDescription{ApplyVersion: warden.OldestVersion}, &api.NodeDescription{ApplyVersion: warden.OldestVersion - 1}
 		web := storetest.Service("web", warden.DefaultZone)
 		runs, ended, onOld, waits := storetest.Placed(storetest.Task(web, 1), w1.Id), storetest.Placed(storetest.Task(web, 2), w1.Id), storetest.Placed(storetest.Task(web, 3), old.Id), storetest.Task(web, 4)
 		ended.Status.State = api.TaskState_TASK_FAILED
@@ -115,7 +115,7 @@ func TestExec(t *testing.T) {
 			{"an unknown task", in("nothing", "sh"), warden.CodeNotFound, "service ps"},
 			{"an ended task", in(ended.Id, "sh"), warden.CodeConflict, "task web.2 on node w1: the task has ended"},
 			{"a task without a node", in(waits.Id, "sh"), warden.CodeConflict, "has no node"},
-			{"an old node", in(onOld.Id, "sh"), warden.CodeUnsupported, "upgrade the node"},
+			{"an old node", in(onOld.Id, "sh"), warden.CodeUnsupported, "upgrade Warden on that node"},
 			{"a node without a session", in(runs.Id, "away"), warden.CodeUnavailable, "the command has not run"},
 			{"a node that falls silent", in(runs.Id, "hang"), warden.CodeUnavailable, "the connection to the node was lost"},
 		} {
@@ -155,18 +155,9 @@ func TestExec(t *testing.T) {
 	})
 }
 
-func TestExecWaitsForAllManagers(t *testing.T) {
+func TestANewZoneCanForbidExec(t *testing.T) {
 	create := &api.CreateZoneRequest{Name: "vault", TaskPolicy: &api.TaskPolicy{ExecForbidden: true}}
-	w := newWorldOf(t, warden.ExecVersion-1)
-	w.config.OpenExec = openScripted
-	_, err := execOn(t, control.New(w.config), &api.ExecStart{Reference: "task", Command: []string{"sh"}})
-	wantError(t, "Exec", err, warden.CodeUnsupported, "upgrade all managers")
-	_, err = call(t.Context(), w.Server, "CreateZone", create)
-	wantError(t, "CreateZone", err, warden.CodeUnsupported, "upgrade all managers")
-	_, err = call(t.Context(), w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "pci", ExecForbidden: new(true)})
-	wantError(t, "UpdateZone", err, warden.CodeUnsupported, "upgrade all managers")
-
-	w = newWorld(t)
+	w := newWorld(t)
 	do[*api.ChangeReply](t, w.Server, "CreateZone", create)
 	if got := w.store.View().Zone("vault").GetTaskPolicy(); !got.GetExecForbidden() {
 		t.Errorf("the policy of the new zone = %v, want exec forbidden", got)

@@ -9,6 +9,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/clients/finding"
+	"warden/internal/placing/rootless"
 	"warden/store"
 	"warden/store/storetest"
 )
@@ -17,14 +18,14 @@ import (
 // IPv6 addresses.
 func hostWith(name string, number uint32, routes string, ips ...string) *api.Node {
 	n := linked(name, number)
-	n.Description.ApplyVersion, n.Ip = warden.IPv6Version, fmt.Sprint("192.0.2.", number)
+	n.Description.ApplyVersion, n.Ip = warden.OldestVersion, fmt.Sprint("192.0.2.", number)
 	n.Description.Network.Families = &api.HostFamilies{RoutesIpv4: strings.Contains(routes, "4"), RoutesIpv6: strings.Contains(routes, "6"), Ipv6Ips: ips}
 	return n
 }
 
 func olderHost(name string, number uint32) *api.Node {
 	n := hostWith(name, number, "")
-	n.Description.ApplyVersion, n.Description.Network.Families = warden.IPv6Version-1, nil
+	n.Description.ApplyVersion, n.Description.Network.Families = warden.OldestVersion-1, nil
 	return n
 }
 
@@ -75,17 +76,16 @@ func TestStatusNamesHostsWithoutAWayOut(t *testing.T) {
 	const cutOff = "no-way-out|tasks on none, paused cannot"
 	wantFamilyFindings(t, w, cutOff, "ipv6-forbidden|tasks on six cannot|`wardenctl zone update --ipv6 allow default`")
 	w.changeDefaultZone(t, &api.UpdateZoneRequest{Ipv6Allowed: new(true)})
-	wantFamilyFindings(t, w, cutOff, "ipv6-missing|tasks on off have|disable_ipv6", "ipv6-missing|tasks on old have|older release",
-		"ipv6-unrouted|tasks on four cannot")
+	wantFamilyFindings(t, w, cutOff, "ipv6-missing|tasks on off have|disable_ipv6", "ipv6-unrouted|tasks on four cannot")
 }
 
 func TestStatusNamesTheIPv6AddressesThatTasksCanCall(t *testing.T) {
 	seen := hostWith("seen", 3, "46", "2001:db8::3", "2001:db8:3::3")
 	seen.Ip = "2001:db8:3::3"
 	far := hostWith("far", 2, "46", "2001:db8::2", "2001:db8:2::2", "fd02::2", "fd00:ec2::5")
-	stranger, old := hostWith("stranger", 4, "46", "2001:db8:4::4"), olderHost("old", 5)
-	stranger.Zone, old.Zone = "pci", "pci"
-	w := worldWithHosts(t, hostWith("near", 1, "46", "2001:db8::1"), far, seen, stranger, old)
+	stranger, unprivileged := hostWith("stranger", 4, "46", "2001:db8:4::4"), worker("unprivileged")
+	stranger.Zone, unprivileged.Zone, unprivileged.Description.Executor = "pci", "pci", rootless.Executor
+	w := worldWithHosts(t, hostWith("near", 1, "46", "2001:db8::1"), far, seen, stranger, unprivileged)
 	add := func(node, address string) {
 		do[*api.ChangeReply](t, w.Server, "UpdateNode", &api.UpdateNodeRequest{Reference: node, AddressesAdd: []string{address}})
 	}
@@ -103,16 +103,10 @@ func TestStatusNamesTheIPv6AddressesThatTasksCanCall(t *testing.T) {
 	add("far", "fd02::2")
 
 	storetest.Propose(t, w.store, store.Put(storetest.Network("shared", "default", "pci"), 0))
-	wantFamilyFindings(t, w, "node-address-open|stranger|2001:db8:4::4", "node-addresses-unknown|programs of old over")
-	add("old", "2001:db8:5::5")
+	wantFamilyFindings(t, w, "node-address-open|stranger|2001:db8:4::4", "node-addresses-unknown|programs of unprivileged over")
+	add("unprivileged", "2001:db8:5::5")
 	w.changeDefaultZone(t, &api.UpdateZoneRequest{EgressListed: new(true)})
 	wantFamilyFindings(t, w)
-}
-
-func TestAnIPv6AddressOfANodeNeedsItsVersion(t *testing.T) {
-	w := newWorldOf(t, warden.IPv6Version-1, linked("w1", 1))
-	_, err := call(t.Context(), w.Server, "UpdateNode", &api.UpdateNodeRequest{Reference: "w1", AddressesAdd: []string{"2001:db8::1"}})
-	wantError(t, "UpdateNode", err, warden.CodeUnsupported, "older managers")
 }
 
 // ipv6World has services that listen on IPv6 unless their names say otherwise. Its nodes say that
@@ -211,7 +205,7 @@ func TestNetworkCheckJudgesCallsInBothFamilies(t *testing.T) {
 		{"disabled", outside, "--sysctl-rm net.ipv6.conf.all.disable_ipv6 disabled", ""},
 		{"on-four", outside, "no route to 2001:db8:9::9.", ""},
 		{"on-off", outside, "turned off", ""},
-		{"on-old", outside, "older release", ""},
+		{"on-old", outside, "it runs release 0.5", ""},
 	})
 	w.changeDefaultZone(t, &api.UpdateZoneRequest{EgressListed: new(true), EgressAdd: []string{"[::/0]:443", "198.51.100.0/24:5432"}})
 	wantVerdicts(t, w, []verdict{

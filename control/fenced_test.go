@@ -28,7 +28,7 @@ type fencedWorld struct {
 
 // newFencedWorld calls each change before it stores the records.
 func newFencedWorld(t *testing.T, changes ...func(*fencedWorld)) *fencedWorld {
-	w := &fencedWorld{w1: copier("w1"), db: storetest.Mount(storetest.Service("db", "default"), "data")}
+	w := &fencedWorld{w1: worker("w1"), db: storetest.Mount(storetest.Service("db", "default"), "data")}
 	spec := w.db.Spec.Task
 	spec.Exclusive = true
 	spec.Mounts = append(spec.Mounts, &api.Mount{Type: api.MountType_MOUNT_TYPE_BIND, Source: "/srv/db", Target: "/db"})
@@ -37,7 +37,7 @@ func newFencedWorld(t *testing.T, changes ...func(*fencedWorld)) *fencedWorld {
 	for _, change := range changes {
 		change(w)
 	}
-	w2 := copier("w2")
+	w2 := worker("w2")
 	w2.Description.ApplyVersion = warden.ApplyVersion
 	w2.Description.Abilities = []*api.Ability{{Kind: warden.KindHost, Executor: "process"}}
 	w.copyWorld = copying(t, w.w1, w2, w.db, w.task, volumeOn(w.w1, "data", "db", 1))

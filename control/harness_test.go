@@ -18,6 +18,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control"
+	"warden/internal/clients/finding"
 	"warden/secrets"
 	"warden/store"
 	"warden/store/storetest"
@@ -59,7 +60,12 @@ func (f *fake) NodeStates(ids []string) []*api.NodeState {
 	var out []*api.NodeState
 	for _, id := range ids {
 		l := f.liveness[id]
-		out = append(out, &api.NodeState{NodeId: id, Liveness: l, Reachable: l == api.Liveness_LIVENESS_READY, Message: f.message[id], Raft: f.raft[id], WaitsAt: f.waits[id], Identity: f.svids[id]})
+		state := &api.NodeState{NodeId: id, Liveness: l, Reachable: l == api.Liveness_LIVENESS_READY, Message: f.message[id],
+			Raft: f.raft[id], WaitsAt: f.waits[id], Identity: f.svids[id]}
+		if state.Message != "" {
+			state.Causes = finding.List{{Code: finding.NodeTrouble.Code, Text: state.Message}}
+		}
+		out = append(out, state)
 	}
 	return out
 }

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
@@ -37,16 +36,6 @@ func holder(name string, n *api.Node) (*api.Service, *api.Task) {
 	s := storetest.Service(name, warden.DefaultZone)
 	s.Spec.Task.Identity = &api.TaskIdentity{}
 	return s, storetest.Placed(storetest.Task(s, 1), n.Id)
-}
-
-func TestIdentitiesWaitForTheUpgrade(t *testing.T) {
-	w := newWorldOf(t, warden.IdentityVersion-1)
-	for _, r := range []proto.Message{&api.IdentityStatusRequest{}, &api.RotateIdentityRequest{}, issueRequest("db"),
-		&api.UpdateClusterRequest{TrustDomain: "example.org"}, &api.UpdateClusterRequest{IdentityTtlNs: int64(time.Hour)}} {
-		method := strings.TrimSuffix(string(proto.MessageName(r).Name()), "Request")
-		_, err := call(t.Context(), w.Server, method, r)
-		wantError(t, method, err, warden.CodeUnsupported, "upgrade")
-	}
 }
 
 func TestIssuedCertificateIsAudited(t *testing.T) {

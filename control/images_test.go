@@ -146,17 +146,14 @@ func TestPruneNeedsNoCommit(t *testing.T) {
 	}
 }
 
-// A level of amd64 enters a spec only when every manager can place by it.
 func TestResolveImageLevels(t *testing.T) {
 	t.Parallel()
-	for version, want := range map[uint32]string{warden.ProgramsVersion - 1: "linux/amd64 linux/arm64", warden.ProgramsVersion: "linux/amd64/v3 linux/arm64"} {
-		w := newWorldOf(t, version)
-		w.config.Resolve = func(_ context.Context, ref string, _ sensitive.Login) (string, []string, error) {
-			return ref, []string{"linux/amd64/v3", "linux/arm64"}, nil
-		}
-		reply := do[*api.ResolveImageReply](t, control.New(w.config), "ResolveImage", &api.ResolveImageRequest{Image: "registry.example/web"})
-		if got := strings.Join(reply.Platforms, " "); got != want {
-			t.Errorf("ResolveImage at apply version %d = %s, want %s", version, got, want)
-		}
+	w, want := newWorld(t), []string{"linux/amd64/v3", "linux/arm64"}
+	w.config.Resolve = func(_ context.Context, ref string, _ sensitive.Login) (string, []string, error) {
+		return ref, want, nil
+	}
+	reply := do[*api.ResolveImageReply](t, control.New(w.config), "ResolveImage", &api.ResolveImageRequest{Image: "registry.example/web"})
+	if !slices.Equal(reply.Platforms, want) {
+		t.Errorf("ResolveImage = %q, want %q", reply.Platforms, want)
 	}
 }

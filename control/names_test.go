@@ -9,10 +9,10 @@ import (
 	"warden/api"
 )
 
-// Names may have capitals from CapitalsVersion on. Two names must differ by more than case, and a
-// reference in the wrong case gets an error with the right spelling.
+// Names may have capitals. Two names must differ by more than case, and a reference in the wrong
+// case gets an error with the right spelling.
 func TestCapitals(t *testing.T) {
-	w, old := newWorld(t), newWorldOf(t, warden.CapitalsVersion-1)
+	w := newWorld(t)
 	file := func(name string) proto.Message { return &api.CreateSecretRequest{Name: name, Data: []byte("x")} }
 	for method, request := range map[string]func(name string) proto.Message{
 		"CreateSecret": file, "CreateConfig": file,
@@ -26,15 +26,12 @@ func TestCapitals(t *testing.T) {
 		do[*api.ChangeReply](t, w.Server, method, request("MyApp"))
 		_, err := call(t.Context(), w.Server, method, request("myapp"))
 		wantError(t, method+" of a second spelling", err, warden.CodeExists, "MyApp exists", "more than case")
-		_, err = call(t.Context(), old.Server, method, request("MyApp"))
-		wantError(t, method+" under older rules", err, warden.CodeUnsupported, "capitals", "wardenctl status")
 	}
 
 	_, err := call(t.Context(), w.Server, "RemoveService", &api.ReferenceRequest{Reference: "myapp"})
 	wantError(t, "RemoveService with another spelling", err, warden.CodeNotFound, `there is "MyApp"`)
 
 	do[*api.ChangeReply](t, w.Server, "CreateNetwork", &api.CreateNetworkRequest{Name: "back"})
-	do[*api.ChangeReply](t, old.Server, "CreateNetwork", &api.CreateNetworkRequest{Name: "back"})
 	alias := task(func(s *api.TaskSpec) {
 		s.Network = &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN, Networks: []*api.NetworkAttachment{{NetworkName: "back", Aliases: []string{"Cache"}}}}
 	})
@@ -42,7 +39,5 @@ func TestCapitals(t *testing.T) {
 	affinity.Spec.Name, affinity.Spec.Placement = "near", &api.Placement{Affinities: []string{"service == MyApp"}}
 	for _, r := range []*api.CreateServiceRequest{alias, affinity} {
 		do[*api.ChangeReply](t, w.Server, "CreateService", r)
-		_, err := call(t.Context(), old.Server, "CreateService", r)
-		wantError(t, "service "+r.Spec.Name+" under older rules", err, warden.CodeUnsupported, "capitals", "wardenctl status")
 	}
 }

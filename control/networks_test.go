@@ -72,22 +72,6 @@ func TestNetworks(t *testing.T) {
 	do[*api.ChangeReply](t, w.Server, "RemoveNetwork", &api.ReferenceRequest{Reference: "back"})
 }
 
-// Under older rules managers would store what they do not know.
-func TestNetworksNeedTheirRules(t *testing.T) {
-	w := newWorldOf(t, 2)
-	for _, c := range []struct {
-		method string
-		req    proto.Message
-	}{
-		{"CreateNetwork", &api.CreateNetworkRequest{Name: "back"}}, {"CreateService", connected(nil)}, {"CreateZone", &api.CreateZoneRequest{Name: "new", HostNetworkForbidden: true}},
-		{"UpdateZone", &api.UpdateZoneRequest{Reference: "pci"}}, {"RotateTunnelKeys", &api.RotateTunnelKeysRequest{}}, {"DiagnoseNetwork", &api.DiagnoseNetworkRequest{}},
-		{"UpdateCluster", &api.UpdateClusterRequest{AddressPoolsAdd: []string{"10.64.0.0/12"}}},
-	} {
-		_, err := call(t.Context(), w.Server, c.method, c.req)
-		wantError(t, c.method, err, warden.CodeUnsupported, "when all managers are upgraded")
-	}
-}
-
 // Forbidding the host's network in a zone warns about services that use it, and refuses new ones.
 // Host ports are stored sorted and once, and a repeated update changes nothing.
 func TestUpdateZone(t *testing.T) {
@@ -168,30 +152,6 @@ func TestUpdateTaskPolicy(t *testing.T) {
 	if got := w.store.View().Zone("edge").TaskPolicy.GetImages(); !slices.Equal(got, []string{"docker.io/library/nginx"}) {
 		t.Errorf("the new zone allows the images %q", got)
 	}
-}
-
-func TestSetuidWaitsForManagers(t *testing.T) {
-	w := newWorldOf(t, warden.PrivilegesVersion-1)
-	_, err := call(t.Context(), w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "pci", SetuidAllowed: new(true)})
-	wantError(t, "updating a zone", err, warden.CodeUnsupported, "upgrade all managers")
-	_, err = call(t.Context(), w.Server, "CreateZone", &api.CreateZoneRequest{Name: "edge", TaskPolicy: &api.TaskPolicy{SetuidAllowed: true}})
-	wantError(t, "creating a zone", err, warden.CodeUnsupported, "upgrade all managers")
-}
-
-func TestHostMountsWaitForManagers(t *testing.T) {
-	w := newWorldOf(t, warden.HostMountsVersion-1)
-	_, err := call(t.Context(), w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "pci", HostSysAllowed: new(true)})
-	wantError(t, "updating a zone", err, warden.CodeUnsupported, "upgrade all managers")
-	_, err = call(t.Context(), w.Server, "CreateZone", &api.CreateZoneRequest{Name: "edge", TaskPolicy: &api.TaskPolicy{PropagationAllowed: true}})
-	wantError(t, "creating a zone", err, warden.CodeUnsupported, "upgrade all managers")
-}
-
-func TestSecretEnvWaitsForManagers(t *testing.T) {
-	w := newWorldOf(t, warden.SecretEnvVersion-1)
-	_, err := call(t.Context(), w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "pci", SecretEnvForbidden: new(true)})
-	wantError(t, "updating a zone", err, warden.CodeUnsupported, "upgrade all managers")
-	_, err = call(t.Context(), w.Server, "CreateZone", &api.CreateZoneRequest{Name: "edge", TaskPolicy: &api.TaskPolicy{SecretEnvForbidden: true}})
-	wantError(t, "creating a zone", err, warden.CodeUnsupported, "upgrade all managers")
 }
 
 func TestAddressPools(t *testing.T) {

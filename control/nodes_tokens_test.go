@@ -68,17 +68,15 @@ func wantText(t *testing.T, what string, got any, texts ...string) {
 }
 
 func TestEvictionRevokesTheTokensOfTheHost(t *testing.T) {
-	for _, version := range []uint32{warden.HostTokensVersion - 1, warden.HostTokensVersion} {
-		w := newMovedHost(t, version)
-		r := do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: "box", Compromised: true})
-		if got, want := w.revoked(r.Index), "joined, old zone, own name, own zone"; got != want {
-			t.Errorf("apply version %d: the removal revokes %q, want %q", version, got, want)
-		}
-		id := func(name string) string { return w.tokens[name].Id }
-		wantText(t, "done", r.Done, "revoked each join token", id("joined"), id("old zone"), id("own name"), id("own zone"))
-		wantText(t, "to do", r.Todo, "join-token --zone pci worker", id("other zone"), id("manager"), "!"+id("invitation"),
-			"after (", "!before (", "!elsewhere (")
+	w := newMovedHost(t, warden.ApplyVersion)
+	r := do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: "box", Compromised: true})
+	if got, want := w.revoked(r.Index), "joined, old zone, own name, own zone"; got != want {
+		t.Errorf("the removal revokes %q, want %q", got, want)
 	}
+	id := func(name string) string { return w.tokens[name].Id }
+	wantText(t, "done", r.Done, "revoked each join token", id("joined"), id("old zone"), id("own name"), id("own zone"))
+	wantText(t, "to do", r.Todo, "join-token --zone pci worker", id("other zone"), id("manager"), "!"+id("invitation"),
+		"after (", "!before (", "!elsewhere (")
 }
 
 // A call is repeated if its reply is lost. The node's record is gone by then.

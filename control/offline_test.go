@@ -13,8 +13,8 @@ import (
 	"warden/store/storetest"
 )
 
-// A zone's offline limit can be set, changed and removed. The reply names the nodes that are too
-// old to obey it.
+// A zone's offline limit can be set, changed and removed. The reply names the nodes that wait for
+// an upgrade.
 func TestOfflineLimit(t *testing.T) {
 	w := newWorld(t)
 	do[*api.ChangeReply](t, w.Server, "CreateZone", &api.CreateZoneRequest{Name: "shops", OfflineLimitNs: int64(time.Hour)})
@@ -45,7 +45,7 @@ func TestOfflineLimit(t *testing.T) {
 		wantError(t, method+" with a limit that is too short", err, warden.CodeInvalid, "the offline limit is 59s, but the minimum is 1m0s")
 	}
 
-	for name, version := range map[string]uint32{"old": warden.OfflineVersion - 1, "new": warden.OfflineVersion} {
+	for name, version := range map[string]uint32{"old": warden.OldestVersion - 1, "new": warden.OldestVersion} {
 		token := storetest.Token(api.Role_ROLE_WORKER)
 		n := storetest.Node(name, token)
 		n.Zone, token.Zone, n.LeafZone = "shops", "shops", "shops"
@@ -55,19 +55,5 @@ func TestOfflineLimit(t *testing.T) {
 	}
 	if reply := set(time.Hour); len(reply.Warnings) != 1 || !strings.HasSuffix(reply.Warnings[0], "until they are upgraded: old") {
 		t.Errorf("the warnings are %q, want the old node alone", reply.Warnings)
-	}
-	if reply := set(0); len(reply.Warnings) > 0 {
-		t.Errorf("taking the limit back warns %q", reply.Warnings)
-	}
-}
-
-func TestOfflineLimitNeedsItsRules(t *testing.T) {
-	w := newWorldOf(t, 3)
-	hour := int64(time.Hour)
-	for method, ask := range map[string]proto.Message{
-		"UpdateZone": &api.UpdateZoneRequest{Reference: "pci", OfflineLimitNs: &hour}, "CreateZone": &api.CreateZoneRequest{Name: "new", OfflineLimitNs: hour},
-	} {
-		_, err := call(t.Context(), w.Server, method, ask)
-		wantError(t, method, err, warden.CodeUnsupported, "offline limits become available when all managers are upgraded")
 	}
 }

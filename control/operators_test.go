@@ -67,9 +67,6 @@ func TestInviteOperator(t *testing.T) {
 	if strings.Contains(w.log.String(), first.Invitation) {
 		t.Error("the log shows an invitation")
 	}
-
-	_, err := call(t.Context(), newWorldOf(t, warden.OperatorsVersion-1).Server, "InviteOperator", invite("alice", "admin"))
-	wantError(t, "an invitation before the upgrade", err, warden.CodeUnsupported, "upgraded")
 }
 
 // After a lost reply, the repeated call replaces the invitation that nobody has seen.

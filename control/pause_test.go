@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"warden"
 	"warden/api"
 	"warden/store/storetest"
 )
@@ -56,10 +55,7 @@ func TestPausedUpdate(t *testing.T) {
 	}
 }
 
-// A delay that older managers refuse can be had once the cluster has no such manager.
 func TestLongRestartDelay(t *testing.T) {
 	hour := task(func(s *api.TaskSpec) { s.RestartDelayNs = int64(time.Hour) })
 	do[*api.ChangeReply](t, newWorld(t).Server, "CreateService", hour)
-	_, err := call(t.Context(), newWorldOf(t, 1).Server, "CreateService", hour)
-	wantError(t, "a delay of an hour under version 1", err, warden.CodeUnsupported, "until all managers are upgraded", "wardenctl status")
 }

@@ -61,43 +61,37 @@ func TestRebalanceService(t *testing.T) {
 		s.Name, s.Task.Mounts = "db", []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: "data", Target: "/data"}}
 	}))
 	wantError(t, "of a service with volumes", rebalance("db"), warden.CodeInvalid, "its tasks use volumes")
-	old := newWorldOf(t, 3, storetest.Service("web", "default"))
-	_, err := call(t.Context(), old.Server, "RebalanceService", &api.ReferenceRequest{Reference: "web"})
-	wantError(t, "beside older managers", err, warden.CodeUnsupported, "older managers")
 }
 
-// An update policy is refused if it contradicts itself, or if older managers would ignore it.
+// An update policy is refused if it contradicts itself.
 func TestUpdatePolicies(t *testing.T) {
 	first := &api.UpdatePolicy{Parallelism: 1, Order: api.UpdateOrder_UPDATE_ORDER_START_FIRST}
 	for _, c := range []struct {
-		version uint32
-		change  func(*api.ServiceSpec)
-		code    warden.Code
-		text    string
+		change func(*api.ServiceSpec)
+		code   warden.Code
+		text   string
 	}{
-		{4, func(s *api.ServiceSpec) { s.Update, s.Rollback = first, first }, "", ""},
-		{3, func(s *api.ServiceSpec) { s.Update = first }, warden.CodeUnsupported, "older managers"},
-		{3, func(s *api.ServiceSpec) { s.Update = &api.UpdatePolicy{Parallelism: 2} }, "", ""},
-		{4, func(s *api.ServiceSpec) {
+		{func(s *api.ServiceSpec) { s.Update, s.Rollback = first, first }, "", ""},
+		{func(s *api.ServiceSpec) { s.Update = &api.UpdatePolicy{Parallelism: 2} }, "", ""},
+		{func(s *api.ServiceSpec) {
 			s.Update = first
 			s.Task.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: "data", Target: "/data"}}
 		}, warden.CodeInvalid, "the old task must stop"},
-		{3, func(s *api.ServiceSpec) { s.Mode, s.Replicas = api.ServiceMode_SERVICE_MODE_GLOBAL, 0 }, warden.CodeUnsupported, "older managers"},
-		{4, func(s *api.ServiceSpec) { s.Mode, s.Replicas = api.ServiceMode_SERVICE_MODE_GLOBAL, 0 }, "", ""},
-		{4, func(s *api.ServiceSpec) { s.Mode, s.Replicas = api.ServiceMode_SERVICE_MODE_GLOBAL, 2 }, warden.CodeInvalid, "no number of replicas"},
-		{4, func(s *api.ServiceSpec) { s.MaxConcurrent = 2 }, warden.CodeInvalid, "only a replicated-job"},
-		{4, func(s *api.ServiceSpec) { s.Mode, s.Task.Restart = api.ServiceMode_SERVICE_MODE_REPLICATED_JOB, 0 }, "", ""},
-		{4, func(s *api.ServiceSpec) {
+		{func(s *api.ServiceSpec) { s.Mode, s.Replicas = api.ServiceMode_SERVICE_MODE_GLOBAL, 0 }, "", ""},
+		{func(s *api.ServiceSpec) { s.Mode, s.Replicas = api.ServiceMode_SERVICE_MODE_GLOBAL, 2 }, warden.CodeInvalid, "no number of replicas"},
+		{func(s *api.ServiceSpec) { s.MaxConcurrent = 2 }, warden.CodeInvalid, "only a replicated-job"},
+		{func(s *api.ServiceSpec) { s.Mode, s.Task.Restart = api.ServiceMode_SERVICE_MODE_REPLICATED_JOB, 0 }, "", ""},
+		{func(s *api.ServiceSpec) {
 			s.Mode, s.Task.Restart = api.ServiceMode_SERVICE_MODE_REPLICATED_JOB, api.RestartCondition_RESTART_ANY
 		}, warden.CodeInvalid, "the tasks of a job end"},
-		{4, func(s *api.ServiceSpec) { s.Mode = 9 }, warden.CodeInvalid, "the mode is none of"},
-		{4, func(s *api.ServiceSpec) { s.Update = &api.UpdatePolicy{MaxFailureRatio: 1.1} }, warden.CodeInvalid, "from 0 to 1"},
-		{4, func(s *api.ServiceSpec) { s.Update = &api.UpdatePolicy{FailureAction: 9} }, warden.CodeInvalid, "failure action"},
-		{4, func(s *api.ServiceSpec) {
+		{func(s *api.ServiceSpec) { s.Mode = 9 }, warden.CodeInvalid, "the mode is none of"},
+		{func(s *api.ServiceSpec) { s.Update = &api.UpdatePolicy{MaxFailureRatio: 1.1} }, warden.CodeInvalid, "from 0 to 1"},
+		{func(s *api.ServiceSpec) { s.Update = &api.UpdatePolicy{FailureAction: 9} }, warden.CodeInvalid, "failure action"},
+		{func(s *api.ServiceSpec) {
 			s.Rollback = &api.UpdatePolicy{FailureAction: api.FailureAction_FAILURE_ACTION_ROLLBACK}
 		}, warden.CodeInvalid, "cannot be rolled back"},
 	} {
-		_, err := call(t.Context(), newWorldOf(t, c.version).Server, "CreateService", spec(c.change))
+		_, err := call(t.Context(), newWorld(t).Server, "CreateService", spec(c.change))
 		if got := warden.CodeOf(err); got != c.code || err != nil && !strings.Contains(err.Error(), c.text) {
 			t.Errorf("create = %v, want [%s] %s", err, c.code, c.text)
 		}

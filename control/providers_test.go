@@ -12,9 +12,9 @@ import (
 )
 
 // newBoundWorld returns a world whose operator "shop" has the bindings as release 0.4 stored them.
-func newBoundWorld(t *testing.T, version uint32, bindings []string) *world {
+func newBoundWorld(t *testing.T, bindings []string) *world {
 	t.Helper()
-	w := newWorldOf(t, version)
+	w := newWorld(t)
 	w.warns(t, "AddIssuer", &api.AddIssuerRequest{Issuer: &api.OIDCIssuer{Name: "corp", Url: "http://127.0.0.1:5999", ClientId: "c"}})
 	shop := &api.Operator{Id: warden.NewID(), Name: "shop", OidcBindings: bindings}
 	if _, err := w.store.Propose(t.Context(), storetest.Command(store.Put(shop, 0))); err != nil {
@@ -37,7 +37,7 @@ func TestRemovingAMailAddressRemovesItsSpellings(t *testing.T) {
 		"other bindings":   {added: append(list{lower, "corp:sub=kim"}, others...), remove: list{lower, "corp:sub=kim"}, want: others},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newBoundWorld(t, warden.WideBindingsVersion, c.stored)
+			w := newBoundWorld(t, c.stored)
 			do[*api.ChangeReply](t, w.Server, "UpdateOperator", &api.UpdateOperatorRequest{Reference: "shop", AddOidcBindings: c.added})
 			w.warns(t, "UpdateOperator", &api.UpdateOperatorRequest{Reference: "shop", RemoveOidcBindings: c.remove}, c.warnings...)
 			if got := w.store.View().OperatorByName("shop").OidcBindings; !slices.Equal(got, c.want) {
@@ -49,7 +49,7 @@ func TestRemovingAMailAddressRemovesItsSpellings(t *testing.T) {
 
 func TestAStoredBindingWidensOnlyOnRequest(t *testing.T) {
 	stored, added := []string{"corp:groups=shop"}, []string{"corp:groups=ops"}
-	w := newBoundWorld(t, warden.WideBindingsVersion-1, stored)
+	w := newBoundWorld(t, stored)
 	update := func(add, remove, want []string, warnings ...string) {
 		t.Helper()
 		r := &api.UpdateOperatorRequest{Reference: "shop", AddOidcBindings: add, RemoveOidcBindings: remove}
@@ -58,9 +58,6 @@ func TestAStoredBindingWidensOnlyOnRequest(t *testing.T) {
 			t.Errorf("the wide bindings after %v = %q, want %q", r, got, want)
 		}
 	}
-	update(added, nil, nil, "Once all managers are upgraded")
-
-	w = newBoundWorld(t, warden.WideBindingsVersion, stored)
 	update(stored, nil, nil, "--oidc-rm")
 	update(added, nil, added)
 	update(nil, added, nil)

@@ -81,11 +81,6 @@ func TestQuotasAreSetShownAndWarnedOf(t *testing.T) {
 
 	_, err := call(t.Context(), w.Server, "CreateZone", &api.CreateZoneRequest{Name: "new", Quotas: quotaOf("disk", 1)})
 	wantError(t, "CreateZone", err, warden.CodeInvalid, `no quota "disk"`)
-	old := newWorldOf(t, warden.QuotasVersion-1)
-	_, err = call(t.Context(), old.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "pci", Quotas: quotaOf("tasks", 1)})
-	wantError(t, "UpdateZone under older managers", err, warden.CodeUnsupported)
-	_, err = call(t.Context(), old.Server, "UpdateCluster", &api.UpdateClusterRequest{DefaultQuotas: quotaOf("tasks", 1)})
-	wantError(t, "UpdateCluster under older managers", err, warden.CodeUnsupported)
 }
 
 func TestARotationMakesRoomInAFullZone(t *testing.T) {

@@ -34,9 +34,7 @@ func (w *world) warns(t *testing.T, method string, r proto.Message, texts ...str
 
 // No change of a zone gives a service another kind of socket without saying so.
 func TestMeaningOfTheSocket(t *testing.T) {
-	old := worker("old")
-	old.Description.ApplyVersion = warden.ReadAPIVersion - 1
-	w := newWorld(t, old)
+	w := newWorld(t)
 	_, err := call(t.Context(), w.Server, "CreateService", mountingSocket(engineSocket))
 	wantError(t, "mounting the socket", err, warden.CodeWrongZone, engineSocket)
 	if hint := warden.HintOf(err); !strings.Contains(hint, "`wardenctl zone update --docker-api read-only default`") || !strings.Contains(hint, "root on the node") {
@@ -45,7 +43,7 @@ func TestMeaningOfTheSocket(t *testing.T) {
 	turn := func(on bool) *api.UpdateZoneRequest {
 		return &api.UpdateZoneRequest{Reference: "default", ReadApi: &on}
 	}
-	w.warns(t, "UpdateZone", turn(true), "until they are upgraded: old")
+	w.warns(t, "UpdateZone", turn(true))
 	_, err = call(t.Context(), w.Server, "CreateService", mountingSocket("/var/run"))
 	wantError(t, "mounting the socket's folder", err, warden.CodeWrongZone, engineSocket)
 
@@ -63,7 +61,7 @@ func TestMeaningOfTheSocket(t *testing.T) {
 	wantError(t, "allowing the engine's socket", err, warden.CodeInUse, "gives root on the node: proxy")
 	w.warns(t, "UpdateZone", turn(false), "cannot start new ones: proxy", "stops answering the running tasks of these services: proxy")
 	w.warns(t, "UpdateZone", allow, "gives root on the node: proxy")
-	w.warns(t, "UpdateZone", turn(true), "keep the Docker Engine's own socket", "old")
+	w.warns(t, "UpdateZone", turn(true), "keep the Docker Engine's own socket")
 	ask.Spec.Name = "root"
 	w.warns(t, "CreateService", ask, "and not the read-only API")
 	w.warns(t, "UpdateZone", &api.UpdateZoneRequest{Reference: "default", BindMountsRemove: []string{engineSocket}}, "Running tasks keep the socket that they were started with")
@@ -99,21 +97,4 @@ func TestOlderTaskCannotGetTheEngineSocket(t *testing.T) {
 	do[*api.ChangeReply](t, w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "default", ReadApi: new(true)})
 	_, err := call(t.Context(), w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "default", BindMountsAdd: []string{engineSocket}})
 	wantError(t, "allowing the engine's socket", err, warden.CodeInUse, "proxy")
-}
-
-// Older managers would not serve the API, and they store a refusal with their own words.
-func TestReadAPINeedsItsRules(t *testing.T) {
-	w := newWorldOf(t, warden.ReadAPIVersion-1)
-	for method, r := range map[string]proto.Message{
-		"CreateZone": &api.CreateZoneRequest{Name: "edge", TaskPolicy: &api.TaskPolicy{ReadApi: true}},
-		"UpdateZone": &api.UpdateZoneRequest{Reference: "default", ReadApi: new(true)},
-	} {
-		_, err := call(t.Context(), w.Server, method, r)
-		wantError(t, method, err, warden.CodeUnsupported, "when all managers are upgraded")
-	}
-	_, err := call(t.Context(), w.Server, "CreateService", mountingSocket(engineSocket))
-	if got, want := warden.HintOf(err), "use a volume, which keeps tasks away from the node's files; or "+
-		"an operator can allow it for every service of the zone: `wardenctl zone update --bind-mount-add /var/run/docker.sock default`"; got != want {
-		t.Errorf("the hint is %q, want %q", got, want)
-	}
 }

@@ -357,10 +357,7 @@ func (untouched) RecvMsg(any) error          { return nil }
 func TestOnlyDecidedCalls(t *testing.T) {
 	var exported []string
 	for m := range reflect.TypeFor[*control.Server]().Methods() {
-		// TestDeprecatedCallsAreDecided covers the deprecated methods.
-		if _, rpc := reflect.TypeFor[api.ControlServer]().MethodByName(m.Name); !rpc && m.Name != "Intercept" {
-			exported = append(exported, m.Name)
-		}
+		exported = append(exported, m.Name)
 	}
 	if !slices.Equal(exported, []string{"As", "ExpireHolds", "Note", "NoteRefusal", "Renew", "Run", "SendNotes"}) {
 		t.Errorf("a Server has the methods %v, want As and Run, which decide on each call, those that only write audit notes, "+

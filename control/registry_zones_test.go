@@ -3,7 +3,6 @@ package control_test
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -108,13 +107,9 @@ func TestLoginsOfAnOlderCluster(t *testing.T) {
 	t.Parallel()
 	dana := &api.Operator{Id: staffID("dana"), Meta: &api.Meta{Version: 1}, Name: "dana", Grants: typedGrants("deployer:pci")}
 	w := newWorldOf(t, warden.ZoneLoginsVersion-1, storetest.Zone("lab"), dana)
-	do[*api.ChangeReply](t, w.Server, "LogIn", loginOf("ci", "1", "lab"))
-	moved := do[*api.ChangeReply](t, w.Server, "LogIn", loginOf("ci", "1", "pci"))
-	if got := w.passwords(t); got != "- - ci1" || !slices.Contains(moved.Warnings, "the login is taken away from zone lab") {
-		t.Errorf("older managers leave %q with the warnings %q, want one login and a warning", got, moved.Warnings)
-	}
+	do[*api.ChangeReply](t, w.Server, "LogIn", loginOf("ci", "1", "pci"))
 	c := api.Clone(w.store.View().Cluster())
-	c.ApplyVersion = warden.ZoneLoginsVersion
+	c.ApplyVersion = warden.ApplyVersion
 	storetest.Propose(t, w.store, store.Put(c, c.Meta.Version))
 	_, err := call(t.Context(), w.Server, "LogIn", loginOf("root", "1"))
 	wantError(t, "LogIn of another user", err, warden.CodeWrongZone, "a deployer may have stored")

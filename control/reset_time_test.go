@@ -54,11 +54,11 @@ func TestResetTime(t *testing.T) {
 // that.
 func TestResetTimeAfterAnUpgrade(t *testing.T) {
 	w := aheadWorld(t, warden.ResetTimeVersion-1, time.Now(), api.RootPlace_ROOT_PLACE_STATE)
-	common := uint32(warden.ResetTimeVersion - 1)
+	common := uint32(warden.OldestVersion - 1)
 	w.config.CommonVersion = func() uint32 { return common }
 	s := control.New(w.config)
 	_, err := call(t.Context(), s, "ResetTime", &api.ResetTimeRequest{})
-	wantError(t, "ResetTime beside an older manager", err, warden.CodeUnsupported, "earlier version")
+	wantError(t, "ResetTime beside an older manager", err, warden.CodeUnsupported, "waits for its upgrade")
 	common++
 	if reply := do[*api.ResetTimeReply](t, s, "ResetTime", &api.ResetTimeRequest{}); reply.FromNs == 0 {
 		t.Errorf("ResetTime = %v", reply)

@@ -8,8 +8,7 @@ import (
 	"warden/api"
 )
 
-// The retention is 400 days by default, and can be set from 7 to 3660 days. A cluster before
-// AuditVersion has none.
+// The retention is 400 days by default, and can be set from 7 to 3660 days.
 func TestAuditRetention(t *testing.T) {
 	set := func(w *world, d time.Duration) error {
 		_, err := call(t.Context(), w.Server, "UpdateCluster", &api.UpdateClusterRequest{AuditRetentionNs: int64(d)})
@@ -32,7 +31,4 @@ func TestAuditRetention(t *testing.T) {
 		}
 		shows(w, d)
 	}
-	old := newWorldOf(t, warden.AuditVersion-1)
-	wantError(t, "a retention before the upgrade", set(old, api.AuditRetentionMin), warden.CodeUnsupported, "upgrade")
-	shows(old, 0)
 }

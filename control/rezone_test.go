@@ -4,12 +4,10 @@ import (
 	"strings"
 	"testing"
 
-	"warden"
 	"warden/api"
 )
 
 // The latest command decides to which zone a node moves, and a repeated command changes nothing.
-// Before apply version 4, a node changes its zone at once.
 func TestNodeChangesZone(t *testing.T) {
 	box := worker("box")
 	box.LeafZone = "default"
@@ -35,11 +33,5 @@ func TestNodeChangesZone(t *testing.T) {
 		if says := strings.Join(reply.Warnings, "; "); n.Zone != "default" || n.NextZone != c.next || n.Meta.Version != version || !strings.Contains(says, c.says) || c.says == "" && says != "" {
 			t.Errorf("UpdateNode(%s) = %q, version %d in zone %s, which moves to %q; want %q, version %d, %q", c.zone, says, n.Meta.Version, n.Zone, n.NextZone, c.says, version, c.next)
 		}
-	}
-	old := worker("old")
-	w = newWorldOf(t, warden.MovesVersion-1, old)
-	do[*api.ChangeReply](t, w.Server, "UpdateNode", &api.UpdateNodeRequest{Reference: "old", Zone: "pci"})
-	if n := w.store.View().Node(old.Id); n.Zone != "pci" || n.NextZone != "" {
-		t.Errorf("before apply version %d the node is in zone %s and moves to %q, want pci at once", warden.MovesVersion, n.Zone, n.NextZone)
 	}
 }

@@ -164,9 +164,9 @@ func TestRotationRepeatedAtTheBound(t *testing.T) {
 	db.CurrentVersion = warden.SecretVersionsMax - 1
 	records := []store.Record{db}
 	for n := range uint64(warden.SecretVersionsMax - 1) {
-		records = append(records, storetest.SecretVersion(db, n+1))
+		records = append(records, storetest.SecretVersion(db, n+1), pinning(fmt.Sprint("s", n), db, n+1))
 	}
-	w := newWorldOf(t, warden.PruneVersionsVersion-1, records...)
+	w := newWorld(t, records...)
 	ctx := withRequest(t.Context(), "the-last")
 	for range 2 {
 		reply, err := call(ctx, w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "db", Data: []byte("x")})
@@ -176,7 +176,7 @@ func TestRotationRepeatedAtTheBound(t *testing.T) {
 	}
 	for range 2 {
 		_, err := call(withRequest(t.Context(), "more"), w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "db", Data: []byte("x")})
-		wantError(t, "one version too many", err, warden.CodeTooLarge, "versions, and cannot have more", "secret rm db@N")
+		wantError(t, "one version too many", err, warden.CodeTooLarge, "versions, and cannot have more", "all of them are in use")
 	}
 }
 
@@ -204,8 +204,8 @@ func TestRotationRepeatedAfterReseal(t *testing.T) {
 	wantError(t, "RotateSecret with the request ID of another call", err, warden.CodeConflict, "used for another request")
 }
 
-// A rotation is refused if the value is too large for a service that follows the secret, if that
-// service is outside the secret's zones, or if the secret has too many versions.
+// A rotation is refused if the value is too large for a service that follows the secret, or if
+// that service is outside the secret's zones.
 func TestRotationThatAServiceCannotBear(t *testing.T) {
 	db, gone := storetest.Secret("db"), storetest.Secret("gone", "pci")
 	records := []store.Record{db, storetest.SecretVersion(db, 1), gone, storetest.SecretVersion(gone, 1)}
@@ -221,13 +221,7 @@ func TestRotationThatAServiceCannotBear(t *testing.T) {
 			sv.Spec.Task.Secrets = append(sv.Spec.Task.Secrets, []*api.SecretReference{following(s), storetest.Reference(s)}[i%2])
 		}
 	}
-	many := storetest.Secret("many")
-	many.CurrentVersion = warden.SecretVersionsMax
-	records = append(records, many)
-	for n := range uint64(warden.SecretVersionsMax) {
-		records = append(records, storetest.SecretVersion(many, n+1))
-	}
-	w := newWorldOf(t, warden.PruneVersionsVersion-1, append(records, full, pins, stray)...)
+	w := newWorld(t, append(records, full, pins, stray)...)
 	room := warden.TaskSecretsMax - 8*warden.SecretBytesMax
 	index := w.store.View().Index()
 	rotate := func(name string, size int) error {
@@ -236,16 +230,11 @@ func TestRotationThatAServiceCannotBear(t *testing.T) {
 	}
 	wantError(t, "a value too large for a service that uses it", rotate("db", room+1), warden.CodeTooLarge, "service full", "--secret-add db@1 full")
 	wantError(t, "a secret whose zones leave out a service that uses it", rotate("gone", 1), warden.CodeWrongZone, "service stray", "service update")
-	wantError(t, "one version too many", rotate("many", 1), warden.CodeTooLarge, "100 versions", "secret rm many@N")
 	if w.store.View().Index() != index {
 		t.Error("a refused rotation reached the log")
 	}
 	if err := rotate("db", room); err != nil {
 		t.Errorf("a value that just fits = %v", err)
-	}
-	do[*api.ChangeReply](t, w.Server, "RemoveSecret", &api.ReferenceRequest{Reference: "many@7"})
-	if err := rotate("many", 1); err != nil {
-		t.Errorf("after one version was removed = %v", err)
 	}
 }
 

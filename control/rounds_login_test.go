@@ -27,7 +27,7 @@ func withLogin(t *testing.T) *renewing {
 }
 
 func (w *renewing) changeLogin(value string) {
-	w.must("dana", "RotateSecret", &api.RotateSecretRequest{Reference: "admin", Data: []byte(value), KnowsMakers: true})
+	w.must("dana", "RotateSecret", &api.RotateSecretRequest{Reference: "admin", Data: []byte(value)})
 }
 
 func TestARoundTriesAChangedLogin(t *testing.T) {

@@ -118,7 +118,7 @@ func TestAnOperatorsValueWinsOverAnOpenRound(t *testing.T) {
 	w.resign()
 	storetest.Propose(t, w.store, storetest.Report(task, api.TaskState_TASK_COMPLETE))
 	late := &api.Operation{Of: &api.Operation_EndRound{EndRound: &api.EndRound{ServiceId: task.ServiceId, Id: w.rounds().Open, TaskId: task.Id}}}
-	w.must("dana", "RotateSecret", &api.RotateSecretRequest{Reference: "pw", Data: []byte("typed"), KnowsMakers: true})
+	w.must("dana", "RotateSecret", &api.RotateSecretRequest{Reference: "pw", Data: []byte("typed")})
 	_, err := w.store.Propose(t.Context(), storetest.Command(late))
 	wantError(t, "the end of the dropped round", err, warden.CodeConflict)
 	w.wantValue("2 typed")
@@ -346,18 +346,6 @@ func TestARollbackDoesNotMixTheValuesOfTwoRounds(t *testing.T) {
 	}
 }
 
-// An older `node rm --compromised --rotate` sends random values.
-func TestAnOlderClientCannotReplaceAMakersSecrets(t *testing.T) {
-	w := newRenewing(t)
-	w.must("dana", "CreateSecret", &api.CreateSecretRequest{Name: "admin", Data: []byte("x")})
-	w.create(makerSpec(func(s *api.ServiceSpec) { s.Task.Secrets = []*api.SecretReference{{SecretName: "admin"}} }))
-	w.succeed("one")
-	for _, name := range []string{"pw", "seed", "admin"} {
-		_, err := call(t.Context(), w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: name, Data: []byte("random")})
-		wantError(t, "rotating "+name, err, warden.CodeUnsupported, "job job makes or uses")
-	}
-}
-
 func TestAJobMakesARegistryLogin(t *testing.T) {
 	w := newRenewing(t)
 	w.must("dana", "LogIn", &api.LogInRequest{Registry: "registry.example", User: "old", Data: []byte("x"), Zones: []string{"pci"}})
@@ -441,7 +429,7 @@ func TestWhatCannotBeMade(t *testing.T) {
 	w.succeed("one")
 	_, err = call(t.Context(), w.Server, "RemoveSecret", &api.ReferenceRequest{Reference: "seed"})
 	wantError(t, "removing the seed", err, warden.CodeInUse, "service job")
-	_, err = call(t.Context(), w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "pw", Generate: &api.SecretRecipe{}, KnowsMakers: true})
+	_, err = call(t.Context(), w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "pw", Generate: &api.SecretRecipe{}})
 	wantError(t, "generating a made secret", err, warden.CodeInvalid, "--job pw")
 	_, err = call(t.Context(), w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "typed", Job: &api.RoundOptions{}})
 	wantError(t, "a round without a job", err, warden.CodeInvalid, "no job makes")
@@ -449,16 +437,6 @@ func TestWhatCannotBeMade(t *testing.T) {
 		_, err = callAs(t.Context(), w.Server, who, "RotateSecret", &api.RotateSecretRequest{Reference: "pw", Job: &api.RoundOptions{}})
 		wantError(t, who+" asks for a round", err, warden.CodeDenied)
 	}
-}
-
-func TestOlderManagersRefuseRenewals(t *testing.T) {
-	w := newWorldOf(t, warden.RoundsVersion-1)
-	for _, spec := range []*api.ServiceSpec{makerSpec(), makerSpec(func(s *api.ServiceSpec) { s.Task.Makes, s.Schedule = nil, &api.Schedule{Cron: "@daily"} })} {
-		_, err := call(t.Context(), w.Server, "CreateService", &api.CreateServiceRequest{Spec: spec})
-		wantError(t, "a job with rounds", err, warden.CodeUnsupported, "older managers")
-	}
-	_, err := call(t.Context(), w.Server, "CreateSecret", &api.CreateSecretRequest{Name: "k", Generate: &api.SecretRecipe{}, RotateEveryNs: int64(time.Hour)})
-	wantError(t, "a period", err, warden.CodeUnsupported, "older managers")
 }
 
 func TestAGeneratedSecretRotatesByItself(t *testing.T) {

@@ -87,8 +87,6 @@ func TestWhatCannotBeGenerated(t *testing.T) {
 		_, err := call(t.Context(), w.Server, c.method, c.request)
 		wantError(t, fmt.Sprintf("%s(%v)", c.method, c.request), err, warden.CodeInvalid, c.want)
 	}
-	_, err := call(t.Context(), newWorldOf(t, warden.GenerateVersion-1).Server, "CreateSecret", &api.CreateSecretRequest{Name: "a", Generate: usual})
-	wantError(t, "a recipe under older rules", err, warden.CodeUnsupported, "older managers")
 }
 
 func TestAPlanStoresNoGeneratedSecret(t *testing.T) {

@@ -74,18 +74,14 @@ func TestTheOldestUnusedVersionMakesRoom(t *testing.T) {
 
 func TestVersionsInUseStayAndStatusWarns(t *testing.T) {
 	db, records := fullSecret()
-	old := newWorldOf(t, warden.PruneVersionsVersion-1, records...)
 	rotate := &api.RotateSecretRequest{Reference: "db", Data: []byte("x")}
-	old.refuses(t, "RotateSecret", rotate, "secret rm db@N")
 	for n := range db.CurrentVersion - 1 {
 		records = append(records, pinning(fmt.Sprint("s", n), db, n+1))
 	}
 	w := newWorld(t, records...)
 	w.refuses(t, "RotateSecret", rotate, "all of them are in use")
-	for _, w := range []*world{old, w} {
-		if notes := w.notes(t); !strings.Contains(notes, "secret db has 100 versions that no rotation removes") {
-			t.Errorf("Status has the notes %q, want a warning about secret db", notes)
-		}
+	if notes := w.notes(t); !strings.Contains(notes, "secret db has 100 versions that no rotation removes") {
+		t.Errorf("Status has the notes %q, want a warning about secret db", notes)
 	}
 }
 

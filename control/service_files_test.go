@@ -271,9 +271,3 @@ func TestAJobIsListedButNotRestarted(t *testing.T) {
 	wantText(t, "the list", w.stolen("dana"), "cache.1", "wait until the job's tasks have ended", "!identity restart")
 	wantError(t, "a restart", w.answer("dana", &api.AnswerExposure{RestartBefore: w.exposedBefore()}), warden.CodeInvalid, "jobs")
 }
-
-func TestAnAnswerWaitsForTheUpgrade(t *testing.T) {
-	w := newWorldOf(t, warden.ReloadVersion-1, storetest.Service("cache", warden.DefaultZone))
-	_, err := call(t.Context(), w.Server, "UpdateService", &api.UpdateServiceRequest{Reference: "cache", Answer: &api.AnswerExposure{VouchedBefore: 1}})
-	wantError(t, "UpdateService", err, warden.CodeUnsupported, "upgrade")
-}

@@ -14,7 +14,7 @@ import (
 	"warden/control"
 )
 
-// The cluster takes a split key only with a sound record, and only if all managers know shares.
+// The cluster takes a split key only with a sound record.
 func TestRecordOfShares(t *testing.T) {
 	to := recipient(t)
 	id := autolock.Recipient(to).KeyID()
@@ -24,10 +24,7 @@ func TestRecordOfShares(t *testing.T) {
 		_, err := call(t.Context(), w.Server, "UpdateCluster", &api.UpdateClusterRequest{Autolock: new(true), UnlockRecipient: to, UnlockShares: record})
 		return err
 	}
-	if err := turnOn(newWorldOf(t, warden.SharesVersion-1), sound); warden.CodeOf(err) != warden.CodeUnsupported {
-		t.Errorf("UpdateCluster with older managers = %v, want unsupported", err)
-	}
-	w := newWorldOf(t, warden.SharesVersion)
+	w := newWorld(t)
 	for _, bad := range []*api.KeyShares{
 		{KeyId: "other", Threshold: 2, Digests: digests(2, 32)},
 		{KeyId: id, Threshold: 1, Digests: digests(2, 32)},
@@ -90,7 +87,7 @@ func TestStatusReportsLostShares(t *testing.T) {
 // Shares can be required only with autolock and a split unlock key. While they are required, the
 // key cannot become whole and autolock cannot be turned off.
 func TestRequiredSharesStay(t *testing.T) {
-	w := newWorldOf(t, warden.SharesRequiredVersion-1)
+	w := newWorld(t)
 	refused := func(method string, r proto.Message, code warden.Code, text string) {
 		t.Helper()
 		if _, err := call(t.Context(), w.Server, method, r); warden.CodeOf(err) != code || !strings.Contains(err.Error(), text) {
@@ -98,8 +95,6 @@ func TestRequiredSharesStay(t *testing.T) {
 		}
 	}
 	require := &api.UpdateClusterRequest{SharesRequired: new(true)}
-	refused("UpdateCluster", require, warden.CodeUnsupported, "older managers")
-	w = newWorld(t)
 	refused("UpdateCluster", require, warden.CodeInvalid, "while autolock is off")
 	refused("UpdateCluster", &api.UpdateClusterRequest{SharesRequired: new(true), Autolock: new(true), UnlockRecipient: recipient(t)},
 		warden.CodeInvalid, "while the unlock key is whole")

@@ -19,9 +19,7 @@ func TestEditions(t *testing.T) {
 		_, err := call(t.Context(), w.Server, "CreateService", edition(n))
 		wantError(t, "an unknown edition", err, warden.CodeInvalid, "does not know edition")
 	}
-	do[*api.ChangeReply](t, w.Server, "CreateService", edition(warden.EditionsVersion))
-	_, err := call(t.Context(), newWorldOf(t, warden.EditionsVersion-1).Server, "CreateService", edition(warden.EditionsVersion))
-	wantError(t, "an edition under older rules", err, warden.CodeUnsupported, "edition 6", "wardenctl status")
+	do[*api.ChangeReply](t, w.Server, "CreateService", edition(warden.FirstEdition))
 }
 
 func TestMistakesInPlaceholdersAreFoundEarly(t *testing.T) {
@@ -35,8 +33,6 @@ func TestMistakesInPlaceholdersAreFoundEarly(t *testing.T) {
 	wantError(t, "a label with a slash", err, warden.CodeInvalid, `becomes "a/b1"`)
 	_, err = call(t.Context(), w.Server, "CreateService", service("{{.Task.Nonsense}}", ""))
 	wantError(t, "an unknown placeholder", err, warden.CodeInvalid, "not a hostname")
-	_, err = call(t.Context(), newWorldOf(t, warden.ProgramsVersion-1).Server, "CreateService", service(hostname, "a"))
-	wantError(t, "placeholders under older rules", err, warden.CodeUnsupported, "placeholders")
 
 	do[*api.ChangeReply](t, w.Server, "CreateService", service(hostname, strings.Repeat("a", 62)))
 	_, err = call(t.Context(), w.Server, "ScaleService", &api.ScaleServiceRequest{Reference: "db", Replicas: 10})
@@ -60,8 +56,6 @@ func TestMistakesInTemplatesAreFoundEarly(t *testing.T) {
 	refused("CreateConfig", &api.CreateSecretRequest{Name: "conf", Data: []byte("a"), TemplateDriver: "jinja"}, warden.CodeInvalid, `"jinja"`)
 	refused("CreateConfig", template("a\n{{range .X}}"), warden.CodeInvalid, "line 2: {{range .X}}")
 	refused("CreateSecret", template("a\n{{hush}}"), warden.CodeInvalid, "line 2")
-	_, err := call(t.Context(), newWorldOf(t, warden.ProgramsVersion-1).Server, "CreateConfig", template("a"))
-	wantError(t, "a template under older rules", err, warden.CodeUnsupported, "templates")
 
 	do[*api.ChangeReply](t, w.Server, "CreateSecret", &api.CreateSecretRequest{Name: "db", Data: []byte("hush")})
 	do[*api.ChangeReply](t, w.Server, "CreateConfig", template(strings.Repeat(`{{secret "pw"}}`, 3)))

@@ -145,8 +145,6 @@ func TestTheUpgradeListsEarlierThefts(t *testing.T) {
 	w.remove("m2", true)
 	w.wantStolen("before the upgrade", "secret tls, stolen from m2")
 	w.succeeds("RotateSecret", &api.RotateSecretRequest{Reference: "tls", Data: []byte("new")})
-	_, err := call(t.Context(), w.Server, "RotateSecret", revokedSecret("tls"))
-	wantError(t, "a confirmation before the upgrade", err, warden.CodeUnsupported, "older managers")
 	if v := w.store.View(); len(v.Exposures()) > 0 || v.Tombstones()[0].Theft != nil {
 		t.Error("the state has records of the theft that an older manager would lack")
 	}

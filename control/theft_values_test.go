@@ -333,18 +333,6 @@ func TestAStolenLoginIsRecognised(t *testing.T) {
 	w.wantList("after its return", "a password for registry registry.example, stolen from m2")
 }
 
-func TestOlderManagersGetNoFingerprints(t *testing.T) {
-	m2 := storetest.Manager(warden.NewID())
-	w := newWorldOf(t, warden.FingerprintsVersion-1, m2)
-	do[*api.ChangeReply](t, w.Server, "CreateSecret", &api.CreateSecretRequest{Name: "db", Labels: shopLabels, Data: []byte("old")})
-	r := do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: m2.Id, Force: true, Compromised: true})
-	do[*api.RotateSecretReply](t, w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "db", Data: []byte("old")})
-	wantText(t, "to do", r.Todo, "!cannot recognise")
-	wantText(t, "the state", fmt.Sprint(w.store.View().Exposures(), w.store.View().Secrets()), "!fingerprint", "!by_hand")
-	_, err := call(t.Context(), w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "db", Revoked: api.Kind_KIND_SECRET, NotConfidential: true})
-	wantError(t, "--not-confidential", err, warden.CodeUnsupported, "older managers")
-}
-
 func TestAStolenValueThatAJobMakesAgainIsListedAgain(t *testing.T) {
 	w := newRenewing(t)
 	w.create(makerSpec(func(s *api.ServiceSpec) {

@@ -147,7 +147,7 @@ func TestUsageOfABadNode(t *testing.T) {
 		{"more processor time", lie(func(u *api.NodeUsage, t *api.TaskUsage) { u.ReadNs, *t.CpuNanos = 1<<60, 1<<60 })},
 		{"more processor time", lie(func(u *api.NodeUsage, _ *api.TaskUsage) { u.ReadNs -= 2e9 - 1 })},
 		{"too large", fail(warden.CodeTooLarge)},
-		{"too old", fail(warden.CodeUnsupported)},
+		{"waits for an upgrade", fail(warden.CodeUnsupported)},
 		{"no session", fail(warden.CodeUnavailable)},
 		{"answered with an error", fail(warden.CodeInternal)},
 		{"within 3s", func(_ *metered, ctx context.Context, _ *api.NodeUsage) error { <-ctx.Done(); return ctx.Err() }},

@@ -29,7 +29,7 @@ func TestPlannedStop(t *testing.T) {
 		"a task that never ran": {api.TaskState_TASK_STARTING, time.Minute, 0, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			w1, db := copier("w1"), storetest.Mount(storetest.Service("db", "default"), "data")
+			w1, db := worker("w1"), storetest.Mount(storetest.Service("db", "default"), "data")
 			db.Spec.Replicas = 1
 			first, next := storetest.Placed(storetest.Task(db, 1), w1.Id), storetest.Task(db, 1)
 			w, hold := copying(t, w1, db, first, volumeOn(w1, "data", "db", 1), volumeOn(w1, "logs", "db", 1)), &api.VolumeHold{Id: warden.NewID()}

@@ -23,8 +23,8 @@ const someRecipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqm
 func TestVolumeTransferRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w1, old, down := worker("w1"), worker("old"), worker("down")
-		w1.Description, old.Description = &api.NodeDescription{ApplyVersion: warden.VolumeTransferVersion},
-			&api.NodeDescription{ApplyVersion: 12}
+		w1.Description, old.Description = &api.NodeDescription{ApplyVersion: warden.OldestVersion},
+			&api.NodeDescription{ApplyVersion: warden.OldestVersion - 1}
 		on := func(n *api.Node) *api.Volume {
 			return &api.Volume{Id: store.VolumeID(n.Id, "data"), NodeId: n.Id, Name: "data"}
 		}
@@ -39,9 +39,9 @@ func TestVolumeTransferRefusals(t *testing.T) {
 			code                warden.Code
 			text                string
 		}{
-			{"old", "", someRecipient, warden.CodeUnsupported, "upgrade the node"},
-			{"w1", "old", "", warden.CodeUnsupported, "upgrade the node"},
-			{"old", "w1", "", warden.CodeUnsupported, "upgrade the node"},
+			{"old", "", someRecipient, warden.CodeUnsupported, "upgrade Warden on that node"},
+			{"w1", "old", "", warden.CodeUnsupported, "upgrade Warden on that node"},
+			{"old", "w1", "", warden.CodeUnsupported, "upgrade Warden on that node"},
 			{"down", "", someRecipient, warden.CodeUnavailable, "node down does not answer"},
 			{"", "", someRecipient, warden.CodeAmbiguous, "--node"},
 			{"w1", "", "age1", warden.CodeInvalid, ""},
@@ -59,13 +59,6 @@ func TestVolumeTransferRefusals(t *testing.T) {
 			t.Errorf("the refusals have moved the index from %d to %d", before, after)
 		}
 	})
-}
-
-// copier returns a worker that can copy volumes.
-func copier(hostname string) *api.Node {
-	n := worker(hostname)
-	n.Description.ApplyVersion = warden.VolumeTransferVersion
-	return n
 }
 
 // nodeCall is a node's end of a transfer that succeeds.
@@ -131,7 +124,7 @@ func (w *copyWorld) output() *stream[api.TransferOutput] {
 
 func TestNoTaskStopsOnAFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w1, db := copier("w1"), storetest.Mount(storetest.Service("db", "default"), "data")
+		w1, db := worker("w1"), storetest.Mount(storetest.Service("db", "default"), "data")
 		w1.Description.ShortDisks = []*api.ShortDisk{{Path: "/var/lib/warden", SizeBytes: 1 << 30}}
 		w := copying(t, w1, db, storetest.Placed(storetest.Task(db, 1), w1.Id), volumeOn(w1, "data", "db", 1))
 		r := &api.VolumeTransferRequest{References: []string{"data"}, Recipients: []string{someRecipient}}
@@ -153,25 +146,25 @@ func (w *copyWorld) removeNode(name string) {
 
 // withGroup returns a world in which w1 has the volumes data and logs of one slot.
 func withGroup(t *testing.T) *copyWorld {
-	w1, db := copier("w1"), storetest.Mount(storetest.Service("db", "default"), "data")
+	w1, db := worker("w1"), storetest.Mount(storetest.Service("db", "default"), "data")
 	db.Spec.Task.Mounts = append(db.Spec.Task.Mounts, &api.Mount{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: "logs", Target: "/logs"})
-	return copying(t, w1, copier("w2"), db, volumeOn(w1, "data", "db", 1), volumeOn(w1, "logs", "db", 1))
+	return copying(t, w1, worker("w2"), db, volumeOn(w1, "data", "db", 1), volumeOn(w1, "logs", "db", 1))
 }
 
 // A script may move a volume as soon as `swarm join` has ended.
 func TestAMoveWaitsForTheDescriptionOfANewNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w1, joined := copier("w1"), worker("joined")
+		w1, joined := worker("w1"), worker("joined")
 		joined.Description = nil
 		w := copying(t, w1, joined, &api.Volume{Id: store.VolumeID(w1.Id, "data"), NodeId: w1.Id, Name: "data", Zone: w1.Zone})
 		moved := make(chan error)
 		go func() { moved <- w.move("joined", "data") }()
 		time.Sleep(time.Second)
 		described := describe(joined.Id, "joined")
-		described.GetDescribeNode().Description.ApplyVersion = warden.VolumeTransferVersion - 1
+		described.GetDescribeNode().Description.ApplyVersion = warden.OldestVersion - 1
 		storetest.Propose(t, w.store, described)
 		// Only the description shows that this node is too old.
-		wantError(t, "the move", <-moved, warden.CodeUnsupported, "upgrade the node")
+		wantError(t, "the move", <-moved, warden.CodeUnsupported, "upgrade Warden on that node")
 	})
 }
 
@@ -247,8 +240,8 @@ func (w *copyWorld) wantStatus(want, unwanted string) {
 
 func TestLastCopyOfAMovedVolumeStays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w1, w3, db := copier("w1"), copier("w3"), storetest.Mount(storetest.Service("db", "default"), "data")
-		w := copying(t, w1, copier("w2"), w3, db, volumeOn(w1, "data", "db", 1))
+		w1, w3, db := worker("w1"), worker("w3"), storetest.Mount(storetest.Service("db", "default"), "data")
+		w := copying(t, w1, worker("w2"), w3, db, volumeOn(w1, "data", "db", 1))
 		record := w.cluster.remove
 		w.cluster.remove = func(nodeID, name string) error {
 			if nodeID == w1.Id {

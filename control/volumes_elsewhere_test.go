@@ -129,7 +129,7 @@ func TestABackupMayReplaceTheVolumeOfAReader(t *testing.T) {
 
 func TestFailedMoveKeepsTheVolumeOfAReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b, reader := copier("a"), copier("b"), mounting("reader", "data:ro")
+		a, b, reader := worker("a"), worker("b"), mounting("reader", "data:ro")
 		reader.FollowsData, b.Description.ApplyVersion = true, warden.ApplyVersion
 		w := copying(t, a, b, reader, mounting("db", "data logs"), volumeOn(a, "data", "db", 1), volumeOn(a, "logs", "db", 1))
 		task := storetest.Placed(storetest.Task(reader, 1), b.Id)

@@ -14,22 +14,13 @@ import (
 	"warden/store/storetest"
 )
 
-func TestTheIPv6SwitchNeedsItsVersion(t *testing.T) {
-	w := newWorldOf(t, warden.IPv6Version-1)
-	_, err := call(t.Context(), w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "pci", Ipv6Allowed: new(true)})
-	wantError(t, "UpdateZone", err, warden.CodeUnsupported, "all managers are upgraded")
-	_, err = call(t.Context(), w.Server, "CreateZone", &api.CreateZoneRequest{Name: "edge", TaskPolicy: &api.TaskPolicy{Ipv6Allowed: true}})
-	wantError(t, "CreateZone", err, warden.CodeUnsupported, "all managers are upgraded")
-}
-
 func TestTheIPv6SwitchSaysWhatItOpens(t *testing.T) {
-	upgraded, older := linked("new", 1), linked("old", 2)
-	upgraded.Description.ApplyVersion, older.Description.ApplyVersion = warden.IPv6Version, warden.IPv6Version-1
+	upgraded := linked("new", 1)
 	web, guest := storetest.Service("web", "default"), storetest.Service("guest", "pci")
 	web.Ports = []*api.PortConfig{{Protocol: api.Protocol_PROTOCOL_TCP, Published: 80, Target: 80}}
 	guest.Ports = []*api.PortConfig{{Protocol: api.Protocol_PROTOCOL_UDP, Published: 53, Target: 53, Zones: []string{"default"}}}
 	const own = api.NetworkMode_NETWORK_MODE_OWN
-	w := newWorld(t, slices.Concat([]store.Record{upgraded, older}, serving(web, own, nil, upgraded), serving(guest, own, nil))...)
+	w := newWorld(t, slices.Concat([]store.Record{upgraded}, serving(web, own, nil, upgraded), serving(guest, own, nil))...)
 	w.cluster.liveness = map[string]api.Liveness{upgraded.Id: api.Liveness_LIVENESS_READY}
 	add := func(entries ...string) *api.UpdateZoneRequest { return &api.UpdateZoneRequest{EgressAdd: entries} }
 	const away = "until they reach a manager"
@@ -40,7 +31,7 @@ func TestTheIPv6SwitchSaysWhatItOpens(t *testing.T) {
 		{add("[fd12::5]:5432"), []string{"`wardenctl zone update --ipv6 allow default`"}},
 		{add("::/0"), []string{"has no effect until"}},
 		{&api.UpdateZoneRequest{Ipv6Allowed: new(true)},
-			[]string{"deny incoming traffic: web at 80/tcp\n", "also apply to tasks: [fd12::5]:5432/tcp\n", " old\n"}},
+			[]string{"deny incoming traffic: web at 80/tcp\n", "also apply to tasks: [fd12::5]:5432/tcp\n"}},
 		{&api.UpdateZoneRequest{Ipv6Allowed: new(true)}, nil},
 		{add("fd12::6"), nil},
 		{add("2001:db8::1"), []string{"Only the entries for private IPv6 addresses apply already"}},
@@ -48,7 +39,7 @@ func TestTheIPv6SwitchSaysWhatItOpens(t *testing.T) {
 		{&api.UpdateZoneRequest{EgressRemove: []string{"fd12::6", "[fd12::5]:5432"}}, []string{away}},
 		{&api.UpdateZoneRequest{Ipv6Allowed: new(false)}, []string{away}},
 		{&api.UpdateZoneRequest{Reference: "pci", Ipv6Allowed: new(true)}, []string{": guest at 53/udp\n"}},
-		{&api.UpdateZoneRequest{Ipv6Allowed: new(true)}, []string{": guest at 53/udp, web at 80/tcp\n", " old\n"}},
+		{&api.UpdateZoneRequest{Ipv6Allowed: new(true)}, []string{": guest at 53/udp, web at 80/tcp\n"}},
 	} {
 		if c.request.Reference == "" {
 			c.request.Reference = "default"

@@ -7,7 +7,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/internal/access/oidcrule"
 	"warden/internal/shellword"
@@ -24,9 +23,6 @@ func changeBindings(s *core.Call, v *store.View, o *api.Operator, add, remove []
 	if max(len(add), len(remove)) > oidcrule.BindingsMax {
 		return nil, warden.Errorf(warden.CodeTooLarge, "", "the request has more than %d bindings", oidcrule.BindingsMax)
 	}
-	if err := needs.OIDC.Check("", v.ApplyVersion()); err != nil {
-		return nil, err
-	}
 	next, spellings, err := withoutBindings(s, v, o, remove)
 	if err != nil {
 		return nil, err
@@ -41,12 +37,12 @@ func changeBindings(s *core.Call, v *store.View, o *api.Operator, add, remove []
 				"add a claim that names the owner, such as groups or sub for people, and repository_id or project_id for jobs")
 		}
 		text := b.String()
-		if !slices.Contains(next, text) && v.ApplyVersion() >= warden.WideBindingsVersion {
+		if !slices.Contains(next, text) {
 			o.WideOidcBindings = append(o.WideOidcBindings, text)
 		}
 		if oidcrule.WouldWiden(o, text) {
-			warnings = append(warnings, fmt.Sprintf("the binding %s follows the rules of release 0.4. Once all managers are upgraded, "+
-				"you can run `wardenctl operator update %s --oidc-rm %s --oidc-add %[3]s`. The binding then %s",
+			warnings = append(warnings, fmt.Sprintf("the binding %s follows the rules of release 0.4. "+
+				"You can run `wardenctl operator update %s --oidc-rm %s --oidc-add %[3]s`. The binding then %s",
 				text, o.Name, shellword.Quote(text), oidcrule.Widening))
 		}
 		next = append(next, text)

@@ -9,7 +9,6 @@ import (
 	"warden/api"
 	"warden/ca/subject"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/policy"
 	"warden/store"
 )
@@ -26,9 +25,6 @@ func CreateOperator(ctx context.Context, s *core.Call, r *api.CreateOperatorRequ
 	return s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		id := s.Request.NewID(s.ClusterID, api.Kind_KIND_OPERATOR)
 		c := core.Change{Kind: api.Kind_KIND_OPERATOR, ID: id, Action: s.Rule.Action, Name: r.Name, Create: true}
-		if err := needs.DockerTLS.Check(op, v.ApplyVersion()); err != nil {
-			return c, err
-		}
 		switch o := v.OperatorByName(r.Name); {
 		case o.GetId() == id: // An earlier run of this call has created the operator.
 			c.Already = o.Meta
@@ -69,9 +65,6 @@ func changedSubjects(s *core.Call, v *store.View, o *api.Operator, add, remove [
 	if max(len(add), len(remove)) > subjectsAsked {
 		return nil, warden.Errorf(warden.CodeTooLarge, "", "the request has more than %d subjects", subjectsAsked)
 	}
-	if err := needs.DockerTLS.Check("", v.ApplyVersion()); err != nil {
-		return nil, err
-	}
 	next := slices.Clone(o.Subjects)
 	for _, typed := range remove {
 		text, err := subject.Parse(typed)
@@ -107,7 +100,7 @@ func ExportKey(ctx context.Context, s *core.Call, r *api.ExportKeyRequest) (*api
 		return core.Change{
 			Kind: api.Kind_KIND_OPERATOR, ID: s.Actor.Id, Name: s.Actor.Name, Action: s.Rule.Action,
 			Ops: []*api.Operation{{Of: &api.Operation_ExportKey{ExportKey: export}}},
-		}, needs.DockerTLS.Check(op, v.ApplyVersion())
+		}, nil
 	})
 	if err != nil {
 		return nil, err

@@ -11,7 +11,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/lookup"
-	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/policy"
 	"warden/store"
@@ -68,12 +67,7 @@ func (set grantSet) add(v *store.View, grants []*api.Grant, period time.Duration
 		if period != 0 {
 			end = now.Add(period).UnixNano()
 		}
-		switch {
-		case v.ApplyVersion() < role.Since:
-			return needs.Upgrade("", "older managers do not know the role %s", role.Name)
-		case end != 0 && v.ApplyVersion() < warden.GrantsVersion:
-			return needs.Upgrade("", "older managers do not know grants that end")
-		case role.Zoned && len(g.GetZones()) == 0:
+		if role.Zoned && len(g.GetZones()) == 0 {
 			return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the role %s needs a zone", role.Name),
 				fmt.Sprintf("add --zone ZONE, or write the grant as %s:ZONE; `wardenctl zone ls` lists the zones", role.Name))
 		}

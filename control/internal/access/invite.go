@@ -11,7 +11,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/control/internal/nodes"
 	"warden/store"
 	"warden/tokens"
@@ -34,9 +33,6 @@ func InviteOperator(ctx context.Context, s *core.Call, r *api.InviteOperatorRequ
 	var token tokens.Token
 	_, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		c := s.ChangeOf(r.Name)
-		if err := needs.Operators.Check(op, v.ApplyVersion()); err != nil {
-			return c, err
-		}
 		o, err := invited(s, v, r)
 		if err != nil {
 			return c, warden.Wrap(op, err)

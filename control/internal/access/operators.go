@@ -3,7 +3,6 @@
 package access
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -12,7 +11,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/policy"
 	"warden/store"
 )
@@ -25,7 +23,7 @@ func UpdateOperator(ctx context.Context, s *core.Call, r *api.UpdateOperatorRequ
 		c := s.ChangeOf(r.Reference)
 		var err error
 		if c.ID, err = v.Resolve(c.Kind, r.Reference); err != nil {
-			return c, cmp.Or(needs.Operators.Check(op, v.ApplyVersion()), err)
+			return c, err
 		}
 		now := v.Operator(c.ID)
 		next := api.Clone(now)

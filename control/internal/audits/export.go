@@ -11,7 +11,6 @@ import (
 	"warden/api"
 	"warden/audit"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/store/auditlog"
 )
 
@@ -33,12 +32,10 @@ const (
 
 // needsAudit refuses a call about the audit log while the cluster has none.
 func needsAudit(s *core.Call, op string) error {
-	switch version := s.Seen().ApplyVersion(); {
-	case version == 0:
+	switch {
+	case s.Seen().ApplyVersion() == 0:
 		return warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "this manager has not received the cluster's state yet"),
 			"try again in a moment")
-	case version < warden.AuditVersion:
-		return needs.Upgrade(op, "the audit log begins when all managers are upgraded")
 	case s.Audit.Signer == nil:
 		return warden.Errorf(warden.CodeUnsupported, op, "this manager has no audit key")
 	}

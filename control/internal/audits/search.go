@@ -14,7 +14,6 @@ import (
 	"warden/api"
 	"warden/audit"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/policy"
 	"warden/store"
 	"warden/store/auditlog"
@@ -58,9 +57,6 @@ func SearchAudit(ctx context.Context, s *core.Call, r *api.SearchAuditRequest, s
 // KeptRecords returns the numbers of the records that exist in v, and waits until this manager's
 // log has them. To is less than From if there is no record.
 func KeptRecords(ctx context.Context, s *core.Call, op string, v *store.View) (auditlog.Range, error) {
-	if v.Cluster().GetApplyVersion() < warden.AuditVersion {
-		return auditlog.Range{}, needs.Upgrade(op, "older managers keep no audit log")
-	}
 	tree, log := v.AuditTree(), s.Store.Audit()
 	err := log.Await(ctx, tree.Size())
 	return auditlog.Range{From: max(1, log.First()), To: tree.Size()}, warden.Wrap(op, err)

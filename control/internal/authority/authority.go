@@ -16,7 +16,6 @@ import (
 	"warden/control/internal/cluster"
 	"warden/control/internal/core"
 	"warden/control/internal/lookup"
-	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/internal/clients/finding"
 	"warden/store"
@@ -33,9 +32,6 @@ func RotateIssuing(ctx context.Context, s *core.Call, _ *api.RotateIssuingReques
 // RequestIssuing makes the key and the CSR of an issuing CA that is signed outside the cluster.
 func RequestIssuing(ctx context.Context, s *core.Call, _ *api.RequestIssuingRequest) (*api.ChangeReply, error) {
 	return cluster.Change(ctx, s, s.Rule.Action, func(c *api.Cluster) (bool, error) {
-		if c.ApplyVersion < s.Rule.Since {
-			return false, needs.Upgrade("creating the CSR of an issuing CA", "older managers cannot install its certificate")
-		}
 		return s.Cluster.RequestIssuing(c)
 	})
 }
@@ -59,9 +55,7 @@ func RotateCA(ctx context.Context, s *core.Call, r *api.RotateCARequest) (*api.C
 	}
 	return cluster.Change(ctx, s, action, func(c *api.Cluster) (bool, error) {
 		v, sameRoot := s.Seen(), bytes.Equal(r.RootCert, c.RootCert)
-		switch old := rootBound(v); {
-		case c.ApplyVersion < s.Rule.Since:
-			return false, needs.Upgrade(op, "older managers cannot change the root")
+		switch old := lookup.AwaitingUpgrade(v.Nodes()); {
 		case s.Request.Effect(v) != nil, r.Amends(c) && r.RootChain == nil && len(r.RootCrl) == 0:
 			return false, nil
 		case r.Amends(c):
@@ -69,15 +63,10 @@ func RotateCA(ctx context.Context, s *core.Call, r *api.RotateCARequest) (*api.C
 			return !proto.Equal(c, v.Cluster()), err
 		case len(old) > 0 && !sameRoot:
 			return false, warden.Hint(warden.Errorf(warden.CodeUnsupported, op,
-				"these nodes run a version of Warden that cannot change its root: %s", report.Some(old)), "upgrade or remove them first")
+				"these nodes wait for an upgrade, and may refuse another root: %s", report.Some(old)), "upgrade or remove them first")
 		}
 		return true, warden.Wrap(op, s.Cluster.NextCA(ctx, c, r, s.Actor))
 	})
-}
-
-// rootBound returns the host names of the nodes that would refuse another root. Pure.
-func rootBound(v *store.View) []string {
-	return lookup.OlderNodes(v.Nodes(), warden.RootsVersion, func(*api.Node) bool { return true })
 }
 
 const howToReplaceRoot = "see `wardenctl swarm ca --help` for how to replace it"

@@ -1,7 +1,6 @@
 package authority
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -14,9 +13,8 @@ import (
 	"warden/store"
 )
 
-// ReportCompany reports the company CAs that are exposed or expire, and the nodes that are too old
-// for company certificates. An operator who is limited to zones learns of an expiry only if a task
-// of these zones gets such a certificate. Pure.
+// ReportCompany reports the company CAs that are exposed or expire. An operator who is limited to
+// zones learns of an expiry only if a task of these zones gets such a certificate. Pure.
 func ReportCompany(r report.Status, v *store.View, now time.Time) {
 	company := v.Cluster().GetCompanyCa()
 	if len(company.GetIssuers()) == 0 {
@@ -31,7 +29,6 @@ func ReportCompany(r report.Status, v *store.View, now time.Time) {
 	if v.SeesAllZones() || len(tasks) > 0 {
 		r.Join(companyExpiry(company, v.SeesAllZones(), now), companyGap(company, now))
 	}
-	r.Join(companyOldNodes(v, tasks))
 }
 
 // reportCompanyExposed reports each unexpired CA whose key is known outside the cluster. A stolen
@@ -116,17 +113,4 @@ func companyEnding(issuer *api.CompanyIssuer, now time.Time) string {
 		return ending(end, now) + ", and no company certificate lasts longer"
 	}
 	return ending(end, now) + ", so the company's clients refuse the certificates of tasks"
-}
-
-// companyOldNodes finds the nodes that cannot write the company certificates of the tasks.
-func companyOldNodes(v *store.View, tasks []*api.Task) (found finding.List) {
-	hosts, services := map[string]bool{}, map[string]bool{}
-	for _, t := range tasks {
-		n := v.Node(t.NodeId)
-		if d := n.GetDescription(); d != nil && d.ApplyVersion < warden.CompanyCAVersion {
-			hosts[n.Hostname], services[t.ServiceName] = true, true
-		}
-	}
-	found.Add(finding.CompanyOldNodes, slices.Sorted(maps.Keys(services)), slices.Sorted(maps.Keys(hosts)))
-	return found
 }

@@ -11,7 +11,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/identity"
 	"warden/store"
 )
@@ -85,9 +84,6 @@ func changeWorkloadCA(ctx context.Context, s *core.Call, op string,
 	return s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		c := api.Clone(v.Cluster())
 		ch := core.Change{Kind: api.Kind_KIND_CLUSTER, ID: c.Id, Action: s.Rule.Action}
-		if err := needs.Identities.Check(op, c.GetApplyVersion()); err != nil {
-			return ch, err
-		}
 		if s.Request.Effect(v) != nil {
 			ch.Already = c.Meta
 		} else if err := plan(c, v.Index()); err != nil {

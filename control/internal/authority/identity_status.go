@@ -13,7 +13,6 @@ import (
 	"warden/control/internal/cluster"
 	"warden/control/internal/core"
 	"warden/control/internal/lookup"
-	"warden/control/internal/needs"
 	"warden/control/internal/nodes"
 	"warden/control/internal/report"
 	"warden/identity"
@@ -29,9 +28,6 @@ func IdentityStatus(ctx context.Context, s *core.Call, _ *api.IdentityStatusRequ
 		return nil, err
 	}
 	c := v.Cluster()
-	if err := needs.Identities.Check("reading the workload CA", c.GetApplyVersion()); err != nil {
-		return nil, err
-	}
 	r := &api.IdentityStatusReply{TrustDomain: identity.TrustDomain(c), TtlNs: int64(identity.TTL(c, nil)), Ca: shownWorkloadCA(v),
 		Issuer: identity.Issuer(c)}
 	var ids []string

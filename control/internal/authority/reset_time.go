@@ -11,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
+	"warden/control/internal/lookup"
 	"warden/control/internal/report"
 	"warden/internal/clients/finding"
 	"warden/store"
@@ -38,7 +39,8 @@ func ResetTime(ctx context.Context, s *core.Call, r *api.ResetTimeRequest) (*api
 		if err := mayResetTime(s, c, r.GetForce(), now); err != nil {
 			return ch, err
 		}
-		// The leader cannot raise the version by itself while it refuses all other changes.
+		// The leader cannot raise the version by itself while it refuses all other changes. A
+		// higher version than the reset needs would also need keys that the leader adds later.
 		c.ApplyVersion = max(c.ApplyVersion, warden.ResetTimeVersion)
 		reply.FromNs, reply.Done = v.Time(), []string{revokedByReset(v)}
 		done, todo := replaceCA(ctx, s, v, c, now)
@@ -60,9 +62,9 @@ func ResetTime(ctx context.Context, s *core.Call, r *api.ResetTimeRequest) (*api
 // mayResetTime returns an error if a manager could not apply the command, or if the leader's clock
 // is probably behind.
 func mayResetTime(s *core.Call, c *api.Cluster, force bool, now time.Time) error {
-	if c.GetApplyVersion() < warden.ResetTimeVersion && (s.CommonVersion == nil || s.CommonVersion() < warden.ResetTimeVersion) {
+	if c.GetApplyVersion() < warden.OldestVersion && (s.CommonVersion == nil || s.CommonVersion() < warden.OldestVersion) {
 		return warden.Hint(warden.Errorf(warden.CodeUnsupported, resettingTime,
-			"a manager is down, or runs an earlier version that cannot do this"),
+			"a manager is down, or waits for its upgrade"),
 			"upgrade and start all managers, then repeat the command")
 	}
 	if begin := notBefore(c.GetRootCert()); now.Before(begin) && !force {
@@ -113,8 +115,8 @@ func replaceCA(ctx context.Context, s *core.Call, v *store.View, c *api.Cluster,
 			c.RootKeyPlace() + ": " + c.HowToRotateIssuing(), outsiders}
 	}
 	const replaceRoot = "replace the root CA, which is not valid yet: no node gets a certificate until then. "
-	if old := rootBound(v); len(old) > 0 {
-		return nil, []string{replaceRoot + "First upgrade or remove these nodes, which cannot change their root: " + report.Some(old)}
+	if old := lookup.AwaitingUpgrade(v.Nodes()); len(old) > 0 {
+		return nil, []string{replaceRoot + "First upgrade or remove these nodes, which may refuse another root: " + report.Some(old)}
 	}
 	if c.GetRootPlace() != api.RootPlace_ROOT_PLACE_STATE {
 		return nil, []string{replaceRoot + "See `wardenctl swarm ca --help`"}

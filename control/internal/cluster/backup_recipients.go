@@ -9,7 +9,6 @@ import (
 	"warden/api"
 	"warden/backup/backupkey"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 )
 
 // AddBackupRecipient adds a key to the cluster's record. The holder of that key can read every
@@ -25,9 +24,6 @@ func AddBackupRecipient(ctx context.Context, s *core.Call, r *api.AddBackupRecip
 	}
 	added := &api.BackupRecipient{Id: api.BackupKeyID(parsed.Key), Key: parsed.Key, Name: r.Name}
 	return Change(ctx, s, s.Rule.Action, func(c *api.Cluster) (bool, error) {
-		if c.ApplyVersion < s.Rule.Since {
-			return false, needs.Upgrade(op, "older managers cannot write backups")
-		}
 		if r.Replace {
 			c.BackupRecipients = nil
 		}

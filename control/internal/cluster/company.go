@@ -9,7 +9,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/control/internal/secrets"
 	"warden/internal/keys/companyca"
 	"warden/store"
@@ -18,8 +17,7 @@ import (
 // companyPlan applies one kind of change to c, which is a copy of v's cluster record.
 type companyPlan func(v *store.View, c *api.Cluster, now time.Time) (changed bool, err error)
 
-// changeCompanyCA makes one change of the company CA. A successful reply always has a note, by
-// which the caller can tell it from the reply of an older manager that has ignored the request.
+// changeCompanyCA makes one change of the company CA.
 func changeCompanyCA(ctx context.Context, s *core.Call, r *api.UpdateClusterRequest) (*api.ChangeReply, error) {
 	const op = "changing the company CA"
 	if !proto.Equal(r, &api.UpdateClusterRequest{CompanyCa: r.CompanyCa}) {
@@ -71,13 +69,12 @@ func commitCompany(ctx context.Context, s *core.Call, op, action string,
 	reply, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		c, now := api.Clone(v.Cluster()), time.Now()
 		ch := core.Change{Kind: api.Kind_KIND_CLUSTER, ID: c.Id, Action: action}
-		err := needs.CompanyCA.Check("", c.ApplyVersion)
 		changed := false
-		if err == nil && s.Request.Effect(v) == nil {
-			changed, err = plan(v, c, now)
-		}
-		if err != nil {
-			return ch, warden.Wrap(op, err)
+		if s.Request.Effect(v) == nil {
+			var err error
+			if changed, err = plan(v, c, now); err != nil {
+				return ch, warden.Wrap(op, err)
+			}
 		}
 		if !changed {
 			ch.Already = c.Meta

@@ -6,22 +6,17 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/lookup"
-	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/internal/clients/finding"
 )
 
 // moveDataPath sets a new data path port in the cluster's record and starts a new tunnel epoch.
 // Nodes switch to the port with their next keys. The store validates the port. Errors:
-// CodeUnsupported if a node would ignore the setting.
+// CodeUnsupported if a node waits for an upgrade.
 func moveDataPath(op string, c *api.Cluster, nodes []*api.Node, port uint32) error {
-	if c.ApplyVersion < warden.DataPathVersion {
-		return needs.Upgrade(op, "older managers would ignore the data path port")
-	}
-	hasTunnel := func(n *api.Node) bool { return n.Description.Network != nil }
-	if old := lookup.OlderNodes(nodes, warden.DataPathVersion, hasTunnel); len(old) > 0 {
+	if old := lookup.AwaitingUpgrade(nodes); len(old) > 0 {
 		return warden.Hint(warden.Errorf(warden.CodeUnsupported, op,
-			"these nodes run a version that would ignore the data path port: %s", report.Some(old)),
+			"these nodes wait for an upgrade, and may ignore the data path port: %s", report.Some(old)),
 			"upgrade or remove the nodes first")
 	}
 	c.DataPathPort = port

@@ -6,7 +6,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/identity"
 	"warden/internal/keys/jwtsvid"
@@ -17,9 +16,6 @@ func setIssuer(op string, c *api.Cluster, r *api.UpdateClusterRequest) (changed 
 	issuer, old := r.GetIdentityIssuer(), identity.Issuer(c)
 	if r.IdentityIssuer == nil || issuer == c.IdentityIssuer {
 		return false, nil, nil
-	}
-	if err := needs.Audiences.Check(op, c.GetApplyVersion()); err != nil {
-		return false, nil, err
 	}
 	if err := identity.CheckIssuer(issuer); err != nil && issuer != "" {
 		return false, nil, warden.Wrap(op, err)
@@ -38,9 +34,6 @@ func setIdentities(op string, c *api.Cluster, r *api.UpdateClusterRequest) (chan
 	ttl := time.Duration(r.IdentityTtlNs)
 	if changed, warnings, err = setIssuer(op, c, r); err != nil || ttl == 0 && r.TrustDomain == "" {
 		return changed, warnings, err
-	}
-	if err := needs.Identities.Check(op, c.GetApplyVersion()); err != nil {
-		return false, nil, err
 	}
 	if ttl != 0 && ttl != identity.TTL(c, nil) {
 		if ttl < warden.IdentityTTLMin || ttl > warden.IdentityTTLMax {

@@ -11,7 +11,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/identity"
 	"warden/internal/access/idtoken"
@@ -48,9 +47,7 @@ func AddIssuer(ctx context.Context, s *core.Call, r *api.AddIssuerRequest) (*api
 		before, added.EmailProof = oidcrule.EmailProofOf(old), cmp.Or(asked, old.GetEmailProof(), usual)
 		c.OidcIssuers = append(slices.DeleteFunc(c.OidcIssuers, func(i *api.OIDCIssuer) bool { return i == old }), added)
 		slices.SortFunc(c.OidcIssuers, func(a, b *api.OIDCIssuer) int { return cmp.Compare(a.Name, b.Name) })
-		return !proto.Equal(old, added),
-			cmp.Or(needs.OIDC.Check(op, c.ApplyVersion), needs.EmailProof.CheckIf(asked != 0, op, c.ApplyVersion),
-				checkOwnIssuer(op, c), warden.Wrap(op, oidcrule.CheckIssuers(c.OidcIssuers)))
+		return !proto.Equal(old, added), cmp.Or(checkOwnIssuer(op, c), warden.Wrap(op, oidcrule.CheckIssuers(c.OidcIssuers)))
 	}
 	// The cheap refusals come before the request to the provider.
 	v, err := s.Fresh(ctx)

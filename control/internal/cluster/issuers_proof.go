@@ -22,7 +22,7 @@ func usualEmailProof(ctx context.Context, s *core.Call, c *api.Cluster, i *api.O
 		return 0, warden.Errorf(warden.CodeInvalid, "", "the setting for the proof of mail addresses is unknown")
 	}
 	wanted := i.EmailProof == api.EmailProof_EMAIL_PROOF_USERINFO
-	isNew := c.OIDCIssuer(i.Name).GetClientId() == "" && c.ApplyVersion >= warden.MailProofVersion
+	isNew := c.OIDCIssuer(i.Name).GetClientId() == ""
 	if (wanted || isNew) && i.ClientId != "" && len(i.Keys) == 0 && s.HasUserinfo != nil {
 		switch has, err := s.HasUserinfo(ctx, i.Url); {
 		case err != nil:

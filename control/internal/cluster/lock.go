@@ -13,7 +13,6 @@ import (
 	"warden/api"
 	"warden/autolock"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/control/internal/networks"
 	"warden/internal/clients/finding"
 	"warden/store"
@@ -55,8 +54,8 @@ func UpdateCluster(ctx context.Context, s *core.Call, r *api.UpdateClusterReques
 			return false, err
 		}
 		if period := time.Duration(r.HeartbeatNs); period != 0 && period != c.Heartbeat() {
-			if err := checkHeartbeat(op, c, period); err != nil {
-				return false, err
+			if err := api.CheckHeartbeat(r.HeartbeatNs); err != nil {
+				return false, warden.Wrap(op, err)
 			}
 			c.HeartbeatNs, changed, warnings = r.HeartbeatNs, true, append(warnings, heartbeatWarnings(period)...)
 		}
@@ -65,7 +64,7 @@ func UpdateCluster(ctx context.Context, s *core.Call, r *api.UpdateClusterReques
 		} else if set {
 			changed, warnings = true, append(warnings, more...)
 		}
-		if r.ForceRotateBase > c.ForceRotateBase && c.ApplyVersion >= warden.AsPostedVersion {
+		if r.ForceRotateBase > c.ForceRotateBase {
 			c.ForceRotateBase, changed = r.ForceRotateBase, true
 		}
 		if ttl != 0 && c.LeafTtlNs != r.LeafTtlNs {
@@ -75,8 +74,6 @@ func UpdateCluster(ctx context.Context, s *core.Call, r *api.UpdateClusterReques
 			switch {
 			case !to.Known():
 				return false, warden.Errorf(warden.CodeInvalid, op, "the placement strategy is none of spread, binpack and random")
-			case c.ApplyVersion < warden.ContainersVersion:
-				return false, needs.Upgrade(op, "older managers would ignore the placement strategy")
 			case to != c.PlacementStrategy:
 				c.PlacementStrategy, changed = to, true
 			}
@@ -84,9 +81,6 @@ func UpdateCluster(ctx context.Context, s *core.Call, r *api.UpdateClusterReques
 		if retention := time.Duration(r.AuditRetentionNs); retention != 0 {
 			if err := api.CheckAuditRetention(retention); err != nil {
 				return false, warden.Wrap(op, err)
-			}
-			if c.ApplyVersion < warden.AuditVersion {
-				return false, needs.Upgrade(op, "older managers keep no audit log")
 			}
 			if retention != c.AuditRetention() {
 				c.AuditRetentionNs, changed = r.AuditRetentionNs, true
@@ -99,9 +93,6 @@ func UpdateCluster(ctx context.Context, s *core.Call, r *api.UpdateClusterReques
 			changed = true
 		}
 		for _, pool := range r.AddressPoolsAdd {
-			if err := needs.Networks.Check(op, c.ApplyVersion); err != nil {
-				return false, err
-			}
 			if !slices.Contains(c.AddressPools, pool) {
 				if err := networks.SparesManagers(ctx, s, pool); err != nil {
 					return false, warden.Wrap(op, err)
@@ -116,10 +107,7 @@ func UpdateCluster(ctx context.Context, s *core.Call, r *api.UpdateClusterReques
 			}
 			changed = setAutoUnlock(c, *r.AutoUnlock) || changed
 		}
-		required, err := setSharesRequired(op, c, r.SharesRequired)
-		if changed = changed || required; err != nil {
-			return false, err
-		}
+		changed = setSharesRequired(c, r.SharesRequired) || changed
 		if r.Autolock == nil || c.Autolock == *r.Autolock && (to == nil || string(c.UnlockRecipient) == string(to[:])) {
 			return changed, nil
 		}
@@ -138,11 +126,7 @@ func UpdateCluster(ctx context.Context, s *core.Call, r *api.UpdateClusterReques
 
 // checkAutoUnlock refuses a request that allows automatic unlock where it could have no effect.
 func checkAutoUnlock(op string, c *api.Cluster, r *api.UpdateClusterRequest) error {
-	switch locked := *cmp.Or(r.Autolock, &c.Autolock); {
-	case !r.GetAutoUnlock():
-	case c.ApplyVersion < warden.AutoUnlockVersion:
-		return needs.Upgrade(op, "older managers cannot unlock themselves")
-	case !locked:
+	if locked := *cmp.Or(r.Autolock, &c.Autolock); r.GetAutoUnlock() && !locked {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "automatic unlock needs autolock"),
 			"turn both on with `wardenctl swarm update --autolock=true --auto-unlock allow`; "+
 				"whoever can use a manager's TPM or unlock program can then unlock that manager")
@@ -201,9 +185,6 @@ func relock(c *api.Cluster, to *autolock.Recipient) {
 
 // recordShares records the shares of the cluster's new unlock key. record is nil for a whole key.
 func recordShares(op string, c *api.Cluster, record *api.KeyShares) error {
-	if record != nil && c.ApplyVersion < warden.SharesVersion {
-		return needs.Upgrade(op, "older managers cannot be unlocked with shares")
-	}
 	c.UnlockShares = record
 	return warden.Wrap(op, record.Check(c.UnlockKeyId))
 }
@@ -220,7 +201,7 @@ func RotateDEK(ctx context.Context, s *core.Call, _ *api.RotateDEKRequest) (*api
 func RotateTunnelKeys(ctx context.Context, s *core.Call, _ *api.RotateTunnelKeysRequest) (*api.ChangeReply, error) {
 	return Change(ctx, s, s.Rule.Action, func(c *api.Cluster) (bool, error) {
 		c.TunnelEpoch++
-		return true, needs.Networks.Check("rotating the keys between nodes", c.ApplyVersion)
+		return true, nil
 	})
 }
 

@@ -5,7 +5,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/control/internal/needs"
 	"warden/internal/clients/finding"
 )
 
@@ -13,16 +12,13 @@ const hintMakeShares = "`wardenctl swarm unlock-key --rotate --shares N --thresh
 
 // setSharesRequired changes the setting if want is not nil, and reports whether the record has
 // changed. Making shares optional also accepts that the key has lost its shares.
-func setSharesRequired(op string, c *api.Cluster, want *bool) (changed bool, err error) {
-	switch {
-	case want == nil:
-		return false, nil
-	case c.ApplyVersion < warden.SharesRequiredVersion:
-		return false, needs.Upgrade(op, "older managers would not insist on shares")
+func setSharesRequired(c *api.Cluster, want *bool) (changed bool) {
+	if want == nil {
+		return false
 	}
 	changed = c.SharesRequired != *want || c.SharesDroppedNs != 0
 	c.SharesRequired, c.SharesDroppedNs = *want, 0
-	return changed, nil
+	return changed
 }
 
 // checkShares refuses a change from old to next that leaves a cluster without the shares that it

@@ -11,7 +11,7 @@ import (
 
 // setDefaultQuotas applies the change, which may be nil, to c.
 func setDefaultQuotas(v *store.View, op string, c *api.Cluster, change *api.QuotaChange) (changed bool, warnings []string, err error) {
-	next, err := zones.ChangeQuotas(op, c.ApplyVersion, c.DefaultQuotas, change)
+	next, err := zones.ChangeQuotas(op, c.DefaultQuotas, change)
 	if err != nil || maps.Equal(next, c.DefaultQuotas) {
 		return false, nil, err
 	}

@@ -48,7 +48,7 @@ func Resume(ctx context.Context, s *core.Call, r *api.ResumeRequest) (*api.Resum
 	if s.Forecast != nil {
 		var silent []*api.Node
 		if reply, silent = s.Forecast(ctx, v); len(silent) > 0 {
-			reply.Warnings = []string{"the list lacks the newer tasks of these nodes, which run an older version or did not answer: " +
+			reply.Warnings = []string{"the list lacks the newer tasks of these nodes, which wait for an upgrade or did not answer: " +
 				report.Hosts(silent)}
 		}
 	}
@@ -87,9 +87,7 @@ func endHold(ctx context.Context, s *core.Call) error {
 	}
 	_, err := Change(ctx, s, s.Rule.Action, func(c *api.Cluster) (bool, error) {
 		c.Restore.Held, c.Restore.Outdated = false, s.Seen().Outdated()
-		if c.ApplyVersion >= warden.CharterPastVersion {
-			c.Restore.ResumedIndex = s.Seen().Index()
-		}
+		c.Restore.ResumedIndex = s.Seen().Index()
 		return true, nil
 	})
 	return err

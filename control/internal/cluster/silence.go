@@ -12,21 +12,12 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/internal/clients/finding"
 	"warden/store"
 )
 
 // This file has the operators' part in the handling of silent nodes: the heartbeat and the brake.
 // Package liveness works the brake.
-
-// checkHeartbeat refuses a new period of the heartbeat that the cluster cannot have.
-func checkHeartbeat(op string, c *api.Cluster, period time.Duration) error {
-	if c.ApplyVersion < warden.SilenceVersion {
-		return needs.Upgrade(op, "older managers would ignore the period of the heartbeat")
-	}
-	return warden.Wrap(op, api.CheckHeartbeat(int64(period)))
-}
 
 func heartbeatWarnings(period time.Duration) []string {
 	if period >= warden.HeartbeatPeriod {

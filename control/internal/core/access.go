@@ -8,7 +8,6 @@ import (
 	"warden/api"
 	"warden/control/internal/guarded"
 	"warden/control/internal/lookup"
-	"warden/control/internal/needs"
 	"warden/guard"
 	"warden/policy"
 	"warden/store"
@@ -34,17 +33,16 @@ func (s *Call) planAllowed(v *store.View, plan func(*store.View) (Change, error)
 	if err := s.Authorise(v, c.Ops...); err != nil || c.Already != nil {
 		return c, err
 	}
-	if err := s.TooEarly(v, c.Action, "older managers do not know this call"); err != nil {
+	if err := s.checkSince(v, c.Action); err != nil {
 		return c, err
 	}
 	return c, s.Guards().CheckGuards(v, c.Ops)
 }
 
-// TooEarly refuses the call while the apply version is below Rule.Since. Commit checks this for
-// every change; a handler checks earlier in order to give its own reason.
-func (s *Call) TooEarly(v *store.View, op, why string) error {
-	if v.ApplyVersion() < s.Rule.Since {
-		return needs.Upgrade(op, "%s", why)
+// checkSince refuses a call that the last release lacks, until all managers know it.
+func (s *Call) checkSince(v *store.View, op string) error {
+	if RulesOf(v) < s.Rule.Since {
+		return ManagersTooOld(op, "older managers do not know this call")
 	}
 	return nil
 }

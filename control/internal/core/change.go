@@ -86,8 +86,8 @@ func (c Change) version(res *api.Result) uint64 {
 }
 
 // Reword makes a refusal by the store name the object as the caller does, by name instead of ID.
-// Other errors stay as they are. So does the stored refusal that a repeated request gets, which an
-// older leader may have written: it is only a text.
+// Other errors stay as they are. So does the stored refusal that a repeated request gets, which is
+// only a text.
 func (c Change) Reword(err error) error {
 	r, ok := errors.AsType[*store.Refusal](err)
 	if !ok || r.Kind != c.Kind || r.ID != c.ID {

@@ -14,8 +14,7 @@ const localNoteFor = 2 * time.Second
 
 // NoteRead records a sensitive read in the audit log. Call it before the first byte of the answer,
 // on any manager. If the note cannot be committed, an operator's read must fail with the returned
-// error. A read at the local socket goes on, and SendNotes commits its note later. Below
-// warden.AuditVersion, NoteRead does nothing.
+// error. A read at the local socket goes on, and SendNotes commits its note later.
 func (s *Call) NoteRead(ctx context.Context, action string, objects ...*api.AuditObject) error {
 	return s.CommitNote(ctx, &api.AuditNote{Action: action, Objects: objects})
 }
@@ -28,9 +27,6 @@ func (s *Call) CommitNote(ctx context.Context, n *api.AuditNote) error {
 // SendNote commits the note. If that fails and mayQueue is set, it queues the note for SendNotes,
 // and returns an error only if the leader has refused the operator.
 func (s *Call) SendNote(ctx context.Context, n *api.AuditNote, mayQueue bool) error {
-	if s.Store.View().ApplyVersion() < warden.AuditVersion {
-		return nil
-	}
 	patience := ForwardFor
 	if mayQueue {
 		if patience = localNoteFor; s.Store.Leader() == "" {
@@ -109,17 +105,6 @@ func (s *Server) SendNotes(ctx context.Context) error {
 
 // sendNotes tries to commit the command, and reports false if the caller should try again.
 func (s *Server) sendNotes(ctx context.Context, cmd *api.Command) bool {
-	// A replica that has just started does not know the version yet.
-	if s.Store.View().ApplyVersion() < warden.AuditVersion {
-		ctx, cancel := context.WithTimeout(ctx, ForwardFor)
-		defer cancel()
-		if s.Store.Leader() == "" || s.Store.WaitApplied(ctx, max(1, s.Store.CommitIndex())) != nil {
-			return false
-		}
-		if version := s.Store.View().ApplyVersion(); version < warden.AuditVersion {
-			return version != 0
-		}
-	}
 	switch err := s.propose(ctx, cmd, ForwardFor); warden.CodeOf(err) {
 	case "":
 	case warden.CodeInvalid, warden.CodeTooLarge, warden.CodeDenied, warden.CodeEvicted:

@@ -38,11 +38,6 @@ func StatesAt(ctx context.Context, ids []string,
 	var all []*api.NodeState
 	for some := range slices.Chunk(ids, lookup.ReferencesMax) {
 		reply, err := leader(ctx, &api.ListRequest{Kind: api.Kind_KIND_NODE, References: some, States: true})
-		// A leader of an earlier release also looks up the nodes' records, and fails if a node has
-		// just been removed.
-		if warden.CodeOf(err) == warden.CodeNotFound {
-			reply, err = leader(ctx, &api.ListRequest{Kind: api.Kind_KIND_NODE})
-		}
 		if err != nil {
 			return nil, err
 		}

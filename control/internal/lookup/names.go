@@ -1,23 +1,8 @@
 package lookup
 
 import (
-	"strings"
-
 	"warden"
-	"warden/api"
-	"warden/control/internal/needs"
-	"warden/store"
 )
-
-// CheckCase refuses the valid name of a new service, network, secret or config if older managers
-// would refuse its capitals, or if an existing name differs from it only in case. Errors:
-// CodeUnsupported, CodeExists.
-func CheckCase(v *store.View, op string, kind api.Kind, name string) error {
-	if name != strings.ToLower(name) && v.ApplyVersion() < warden.CapitalsVersion {
-		return needs.Upgrade(op, "older managers do not support capitals in the name of a %s", store.Noun(kind))
-	}
-	return warden.Wrap(op, v.CheckCase(kind, name))
-}
 
 // CheckLabels refuses labels that are invalid or too many.
 func CheckLabels(op string, labels map[string]string) error {

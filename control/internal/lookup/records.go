@@ -154,11 +154,10 @@ func VolumesOf(v *store.View, ref, nodeRef string) ([]*api.Volume, error) {
 	return found, nil
 }
 
-// OlderNodes returns the sorted host names of the nodes that have reported an apply version below
-// version. It considers only the nodes for which matters returns true.
-func OlderNodes(nodes []*api.Node, version uint32, matters func(*api.Node) bool) (names []string) {
+// AwaitingUpgrade returns the sorted host names of those nodes that wait for an upgrade.
+func AwaitingUpgrade(nodes []*api.Node) (names []string) {
 	for _, n := range nodes {
-		if d := n.GetDescription(); d != nil && d.GetApplyVersion() < version && matters(n) {
+		if n.NeedsUpgrade() {
 			names = append(names, n.Hostname)
 		}
 	}

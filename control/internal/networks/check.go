@@ -12,7 +12,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/internal/clients/browse"
 	"warden/internal/lazy"
@@ -85,9 +84,6 @@ func shorten(all []*api.NodeFinding) []*api.NodeFinding {
 // diagnosisOf diagnoses the current state.
 func diagnosisOf(ctx context.Context, s *core.Call, references []string, calls []egress.Rule) (*diagnosis, error) {
 	v := s.Seen()
-	if err := needs.Networks.Check("", v.ApplyVersion()); err != nil {
-		return nil, err
-	}
 	var services []*api.Service
 	for _, ref := range references {
 		id, err := v.Resolve(api.Kind_KIND_SERVICE, ref)
@@ -323,9 +319,6 @@ func named(v *store.View, text string) string {
 // that several nodes report, because that address belongs to a container bridge, which has the same
 // address on each host and is unreachable from outside.
 func unconfirmed(v *store.View) (notes []*api.NodeFinding) {
-	if v.ApplyVersion() < warden.AddressesVersion {
-		return nil
-	}
 	reported := map[string]int{}
 	for _, n := range v.Nodes() {
 		for _, ip := range n.GetDescription().GetNetwork().GetIps() {

@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"warden"
 	"warden/api"
+	"warden/control/internal/core"
 	"warden/internal/placing/rootless"
 	"warden/store"
 )
@@ -106,8 +106,8 @@ func (d *diagnosis) find(n *api.Node, class, hint, format string, args ...any) {
 func (d *diagnosis) node(n *api.Node) {
 	switch report := n.GetDescription().GetNetwork(); {
 	case n == nil || d.isDown(n.Id) || rootless.Is(n):
-	case report == nil && n.GetDescription().GetVersion() != "" && n.GetDescription().GetApplyVersion() < warden.NetworksVersion:
-		d.find(n, "old-node", "upgrade it", "its version has no networks")
+	case n.NeedsUpgrade():
+		d.find(n, "old-node", "upgrade it", "it runs release %s, which may not enforce newer rules of its zone", core.ReleaseOf(n))
 	case len(report.GetKeys()) == 0 && report.GetTrouble() == "":
 		d.starts = true
 		d.find(n, "starting", "repeat the command in a few seconds. If this stays, see the log of its daemon", "its network is starting")

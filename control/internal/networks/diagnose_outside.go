@@ -57,13 +57,10 @@ func diagnoseCalls(v *store.View, states map[string]*api.NodeState, s *api.Servi
 	}
 	for _, t := range callers {
 		n := v.Node(t.NodeId)
-		if zone.GetTaskPolicy().GetEgressListed() && n.GetDescription().GetApplyVersion() < warden.EgressVersion {
-			d.find(n, "old-node", "upgrade it", "its version ignores the egress list of zone %s", zone.GetName())
-		}
 		d.node(n)
 		d.ask(t.NodeId, &api.CheckNetworkRequest{TaskId: t.Id})
 		to := calls[0].Prefix.Addr()
-		if obstacle := families.ObstacleAt(n); isAllowed && to.Is6() && obstacle.Reason != "" {
+		if obstacle := families.ObstacleOf(families.Of(n)); isAllowed && to.Is6() && obstacle.Reason != "" {
 			d.find(n, "no-ipv6", obstacle.Remedy, "its tasks have no IPv6, because %s", obstacle.Reason)
 		} else if leaves && lacksDefaultRoute(n, to) {
 			// The host may still have a route to this address.

@@ -56,7 +56,7 @@ func (d *diagnosis) ipv6Clients(s *api.Service) {
 		d.notes = append(d.notes, &api.NodeFinding{Finding: &api.NetworkFinding{Class: "ipv4", Text: why, Hint: hint}})
 	}
 	for _, n := range d.v.Nodes() {
-		switch obstacle := families.ObstacleAt(n); {
+		switch obstacle := families.ObstacleOf(families.Of(n)); {
 		case n.Zone != zone || !n.Connects():
 		case isIPv6Only(n) && why != "":
 			d.find(n, "no-ipv4", hint, "it has no IPv4 address, and %s", why)

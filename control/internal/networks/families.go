@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"warden"
 	"warden/api"
 	"warden/control/internal/report"
 	"warden/internal/clients/browse"
@@ -24,9 +23,6 @@ func Families(v *store.View, states []*api.NodeState) finding.List {
 const familiesShown = 10
 
 func (d *diagnosis) families() (found finding.List) {
-	if d.v.ApplyVersion() < warden.IPv6Version {
-		return nil
-	}
 	nodes, hosts := map[string][]*api.Node{}, map[string][]*api.Node{} // by zone
 	var cutOff []string
 	for _, n := range d.v.Nodes() {
@@ -43,7 +39,7 @@ func (d *diagnosis) families() (found finding.List) {
 	found.Add(finding.NoWayOut, cutOff)
 	zones := slices.Sorted(maps.Keys(hosts))
 	for _, zone := range zones {
-		found.Join(d.withoutIPv6(zone, hosts[zone]))
+		found.Join(d.withoutIPv6(zone, slices.DeleteFunc(slices.Clone(hosts[zone]), (*api.Node).NeedsUpgrade)))
 	}
 	named := map[string]bool{}
 	for _, zone := range slices.DeleteFunc(zones, d.forbidsIPv6) {
@@ -73,7 +69,8 @@ func (d *diagnosis) withoutIPv6(zone string, hosts []*api.Node) (found finding.L
 	var only6, only4 []string
 	obstructed := map[families.Obstacle][]*api.Node{}
 	for _, n := range hosts {
-		switch f, obstacle := families.Of(n), families.ObstacleAt(n); {
+		f := families.Of(n)
+		switch obstacle := families.ObstacleOf(f); {
 		case f.GetRoutesIpv6() && !f.GetRoutesIpv4() && d.forbidsIPv6(zone):
 			only6 = append(only6, n.Hostname)
 		case d.forbidsIPv6(zone):

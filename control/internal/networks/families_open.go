@@ -4,7 +4,6 @@ import (
 	"net/netip"
 	"slices"
 
-	"warden"
 	"warden/api"
 	"warden/internal/clients/finding"
 	"warden/internal/network/egress"
@@ -26,9 +25,8 @@ func (d *diagnosis) openAddresses(zone string, hosts []*api.Node, nodes map[stri
 	var silent []string
 	for _, peerZone := range d.peerZones(zone) {
 		for _, n := range nodes[peerZone] {
-			isOlder := n.Description != nil && n.Description.ApplyVersion < warden.IPv6Version
 			hasAdded := slices.ContainsFunc(families.Parse(n.AddedIps...), netip.Addr.Is6)
-			if (isOlder || rootless.Is(n)) && !hasAdded {
+			if rootless.Is(n) && !hasAdded {
 				silent = append(silent, n.Hostname)
 			}
 			for _, a := range families.IPs(families.Of(n)) {
@@ -52,7 +50,7 @@ func (d *diagnosis) openAddresses(zone string, hosts []*api.Node, nodes map[stri
 func countLinks(hosts []*api.Node) (callers int, links map[netip.Prefix]int) {
 	links = map[netip.Prefix]int{}
 	for _, n := range hosts {
-		if len(families.Of(n).GetIpv6Ips()) == 0 || families.ObstacleAt(n).Reason != "" {
+		if len(families.Of(n).GetIpv6Ips()) == 0 || families.ObstacleOf(families.Of(n)).Reason != "" {
 			continue
 		}
 		callers++

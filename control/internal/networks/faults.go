@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"warden"
 	"warden/api"
 	"warden/control/internal/report"
 	"warden/internal/clients/browse"
@@ -26,9 +25,6 @@ var milder = map[string]*finding.Kind{
 // Faults judges the stored reports of nodes as a network check judges their answers. It leaves out
 // the nodes that are not ready or have no tunnel key, because the status names them anyway. Pure.
 func Faults(v *store.View, states []*api.NodeState, now time.Time) (found finding.List) {
-	if v.ApplyVersion() < warden.NetworksVersion {
-		return nil
-	}
 	d := &diagnosis{v: v, usedUp: v.PoolsUsedUp(), states: browse.StatesByID(states)}
 	var answers []checked
 	paths := 0 // bounds the work of judge
@@ -36,7 +32,9 @@ func Faults(v *store.View, states []*api.NodeState, now time.Time) (found findin
 		if !d.isUp(n) {
 			continue
 		}
-		d.node(n)
+		if !n.NeedsUpgrade() { // The status has one finding for all such nodes.
+			d.node(n)
+		}
 		faults := slices.DeleteFunc(n.Description.Network.ValidFindings(), func(f *api.NetworkFinding) bool {
 			if f.GetPeerId() == "" {
 				return false

@@ -12,7 +12,6 @@ import (
 	"warden/api"
 	"warden/control/internal/core"
 	"warden/control/internal/lookup"
-	"warden/control/internal/needs"
 	"warden/internal/clients/specrule"
 	"warden/store"
 )
@@ -43,20 +42,11 @@ func CreateNetwork(ctx context.Context, s *core.Call, r *api.CreateNetworkReques
 	id := s.Request.NewID(s.ClusterID, api.Kind_KIND_NETWORK)
 	hidesManager := SparesManagers(ctx, s, r.Subnet)
 	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
-		if err := needs.Networks.Check(op, v.ApplyVersion()); err != nil {
-			return core.Change{Kind: api.Kind_KIND_NETWORK, Action: op, Audited: s.Rule.Action, Name: r.Name}, err
-		}
 		c, err := core.Create(v, op, r.Name,
 			&api.Network{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones, Internal: r.Internal, Subnet: r.Subnet,
-				Attachable: r.Attachable, Options: r.Options, ZonesImplied: r.ZonesImplied && v.ApplyVersion() >= warden.AsPostedVersion})
+				Attachable: r.Attachable, Options: r.Options, ZonesImplied: r.ZonesImplied})
 		if err != nil || c.Already != nil {
 			return c, err
-		}
-		if r.Attachable && v.ApplyVersion() < warden.HabitsVersion {
-			return c, needs.Upgrade(op, "older managers do not support --attachable")
-		}
-		if len(r.Options) > 0 && v.ApplyVersion() < warden.DockerFieldsVersion {
-			return c, needs.Upgrade(op, "older managers do not store the options of a network")
 		}
 		for _, z := range zones {
 			if v.Zone(z) == nil {
@@ -74,7 +64,7 @@ func CreateNetwork(ctx context.Context, s *core.Call, r *api.CreateNetworkReques
 		if hidesManager != nil {
 			return c, warden.Wrap(op, hidesManager)
 		}
-		return c, lookup.CheckCase(v, op, api.Kind_KIND_NETWORK, r.Name)
+		return c, warden.Wrap(op, v.CheckCase(api.Kind_KIND_NETWORK, r.Name))
 	})
 }
 

@@ -37,9 +37,6 @@ func approve(ctx context.Context, s *core.Call, ref string, key []byte) (*api.Ch
 	op := "approving node " + ref
 	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		c := s.ChangeOf(ref)
-		if err := s.TooEarly(v, op, "older managers cannot approve nodes"); err != nil {
-			return c, err
-		}
 		if t := v.Tombstone(ref); t != nil {
 			return c, warden.Hint(warden.Errorf(warden.CodeEvicted, op,
 				"it was removed at %s and cannot come back", warden.FormatTime(time.Unix(0, t.RemovedNs))),

@@ -34,9 +34,9 @@ func hostTokens(v *store.View, n *api.Node) func(*api.Token) bool {
 // revokeHostTokens returns the operations that revoke the tokens of the node's host. It leaves out
 // the tokens that the apply revokes by itself.
 func revokeHostTokens(s *core.Call, v *store.View, n *api.Node, now int64) []*api.Operation {
-	has, byApply := hostTokens(v, n), v.ApplyVersion() >= warden.HostTokensVersion
+	has := hostTokens(v, n)
 	return store.RevokeTokens(v, now, func(t *api.Token) bool {
-		return has(t) && !(byApply && store.HostCanHave(n, t)) && s.Owns(v, t) == nil
+		return has(t) && !store.HostCanHave(n, t) && s.Owns(v, t) == nil
 	})
 }
 

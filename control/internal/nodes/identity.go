@@ -35,11 +35,9 @@ func afterIdentities(ctx context.Context, s *core.Call, reply *api.RemoveNodeRep
 			"began to replace the workload CA without an overlap. "+
 				"The old CA stays in the bundle until `wardenctl identity status` shows that the rotation has ended")
 	}
-	if v.ApplyVersion() >= warden.ReloadVersion {
-		reply.Todo = append(reply.Todo, "run `wardenctl identity restart` when the rotation of the workload CA has ended: "+
-			"a program that reads its bundle only once still trusts the old CA")
-	}
 	reply.Todo = append(reply.Todo,
+		"run `wardenctl identity restart` when the rotation of the workload CA has ended: "+
+			"a program that reads its bundle only once still trusts the old CA",
 		"give the output of `wardenctl identity bundle` to every outside program that trusts the cluster's tasks, "+
 			"now and again when the rotation has ended. "+
 			"Each host with a certificate from `wardenctl identity issue` needs a new one")

@@ -79,10 +79,7 @@ func UpdateNode(ctx context.Context, s *core.Call, r *api.UpdateNodeRequest) (*a
 		if err != nil {
 			return c, err
 		}
-		addresses, err := readdress(v, n, r)
-		if err != nil {
-			return c, err
-		}
+		addresses := readdress(n, r)
 		role, err := rerole(ctx, s, v, n, r.Role)
 		if err != nil {
 			return c, err

@@ -12,7 +12,6 @@ import (
 	"warden/api"
 	"warden/control/internal/core"
 	"warden/control/internal/fenced"
-	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/policy"
 	"warden/store"
@@ -31,9 +30,6 @@ func confirmOff(ctx context.Context, s *core.Call, r *api.UpdateNodeRequest) (*a
 	var notes []string
 	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		c := core.Change{Kind: api.Kind_KIND_NODE, Action: "confirm node off", Name: r.Reference}
-		if v.ApplyVersion() < warden.ExclusiveVersion {
-			return c, needs.Upgrade(op, "older managers do not know exclusive services")
-		}
 		h, err := findHost(s, v, r.Reference)
 		if err != nil {
 			return c, warden.Wrap(op, err)

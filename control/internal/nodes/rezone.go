@@ -5,6 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/control/internal/core"
 	"warden/control/internal/fenced"
 	"warden/control/internal/lookup"
 	"warden/control/internal/volumes"
@@ -12,16 +13,14 @@ import (
 )
 
 // rezone starts moving the node to the zone, or cancels a move if the node is still in that zone.
-// Below warden.MovesVersion, it changes the zone in the node's record at once.
 func rezone(v *store.View, n *api.Node, zone string) (warnings []string, err error) {
 	switch {
 	case zone == "" || zone == cmp.Or(n.NextZone, n.Zone):
 		return nil, nil
 	case v.Zone(zone) == nil:
 		return nil, lookup.NoZone("moving node "+n.Id, zone)
-	case v.ApplyVersion() < warden.MovesVersion:
-		n.Zone = zone
-		return []string{"its tasks move to other nodes, and its certificate is renewed with the new zone"}, nil
+	case zone != n.Zone && n.NeedsUpgrade(): // Such a node may not confirm the wipe.
+		return nil, warden.Wrap("moving the node to zone "+zone, core.CheckUpgraded(n))
 	}
 	if err := fenced.CheckMove(v, n); err != nil {
 		return nil, err

@@ -99,9 +99,7 @@ func laterSteps(v *store.View, e *eviction, compromised bool, now time.Time) (st
 		steps = append(steps, "Export the logins of "+namelist.Some(names, stepNames)+" again: `wardenctl context export`")
 	}
 	if v.Cluster().GetWorkloadCa() != nil && identity.Exposes(e.tombstone) {
-		if v.ApplyVersion() >= warden.ReloadVersion {
-			steps = append(steps, "Once the workload CA is replaced, run `wardenctl identity restart`.")
-		}
+		steps = append(steps, "Once the workload CA is replaced, run `wardenctl identity restart`.")
 		steps = append(steps, "Give outside programs the new `wardenctl identity bundle`.")
 	}
 	if Slowed(v.Cluster().GetWorkloadCa(), e.tombstone) {

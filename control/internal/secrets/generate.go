@@ -6,7 +6,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/control/internal/needs"
 	"warden/internal/clients/specrule"
 	"warden/secrets/recipe"
 	"warden/store"
@@ -34,8 +33,6 @@ func newValue(v *store.View, op string, next *api.Secret, data []byte, asked *ap
 	case asked == nil:
 		next.Recipe, next.RotateEveryNs = nil, 0
 		return bytes.Clone(data), nil
-	case v.ApplyVersion() < warden.GenerateVersion:
-		return nil, needs.Upgrade(op, "older managers cannot generate secrets")
 	case next.TemplateDriver != "":
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a template cannot be generated"),
 			"generate a separate secret, and insert that secret into the template with {{secret \"NAME\"}}")

@@ -11,8 +11,6 @@ import (
 	"warden/api"
 	"warden/control/internal/core"
 	"warden/control/internal/guarded"
-	"warden/control/internal/lookup"
-	"warden/control/internal/needs"
 	"warden/internal/clients/specrule"
 	"warden/store"
 )
@@ -29,7 +27,7 @@ func PlanMade(s *core.Call, c *core.Change, v *store.View, op string, t *api.Tas
 		now, isSeed := v.SecretByName(name), name == t.Makes.Seed
 		next := &api.Secret{Id: s.Request.NewID(s.ClusterID+"/"+name, api.Kind_KIND_SECRET), Name: name, Zones: []string{t.Zone}}
 		if now == nil {
-			if err := lookup.CheckCase(v, op, api.Kind_KIND_SECRET, name); err != nil {
+			if err := warden.Wrap(op, v.CheckCase(api.Kind_KIND_SECRET, name)); err != nil {
 				return err
 			}
 			if next = cmp.Or(logins[name], next); !isSeed {
@@ -167,21 +165,6 @@ func mayGenerate(v *store.View, op string, s *api.Secret) error {
 	return nil
 }
 
-// mayReplace refuses a new value from a client that predates makers, if a maker writes or reads the
-// secret. After an eviction, such a client would store random values that lock the job or its
-// clients out.
-func mayReplace(v *store.View, op string, s *api.Secret) error {
-	maker := makerOf(v, s)
-	if maker == nil && !s.Config {
-		maker = loginUser(v, s)
-	}
-	if maker == nil {
-		return nil
-	}
-	return warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "job %s makes or uses this secret, and this client is too old to rotate it safely",
-		maker.Spec.Name), "upgrade wardenctl to the version that the managers run")
-}
-
 // setPeriod sets how often the leader rotates the secret. generated says whether the leader makes
 // the secret's current value.
 func setPeriod(v *store.View, op string, next *api.Secret, everyNs int64, generated bool) error {
@@ -196,7 +179,7 @@ func setPeriod(v *store.View, op string, next *api.Secret, everyNs int64, genera
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "only a generated secret can rotate by itself"),
 			"add --generate, or let a job make the secret: see `wardenctl service create --help`")
 	}
-	return cmp.Or(needs.Rounds.Check(op, v.ApplyVersion()), warden.Wrap(op, api.CheckPeriod(everyNs)),
+	return cmp.Or(warden.Wrap(op, api.CheckPeriod(everyNs)),
 		warden.Wrap(op, guarded.NotInGuarded(v, "only its signers can rotate a secret", next.Zones...)))
 }
 

@@ -10,7 +10,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/lookup"
-	"warden/control/internal/needs"
 	"warden/store"
 	"warden/taskspec"
 )
@@ -21,23 +20,17 @@ import (
 // NameLogins replaces each registry among the secrets that t makes with the name of the zone's
 // login. It returns the logins that PlanMade must create, by name. newID returns an ID for the
 // login of a registry.
-func NameLogins(v *store.View, op string, t *api.TaskSpec, newID func(registry string) string) (map[string]*api.Secret, error) {
+func NameLogins(v *store.View, t *api.TaskSpec, newID func(registry string) string) map[string]*api.Secret {
 	m, zone, missing := t.GetMakes(), cmp.Or(t.GetZone(), warden.DefaultZone), map[string]*api.Secret{}
 	for i, name := range m.GetSecrets() {
 		registry := registryMeant(v, name, zone)
 		if registry == "" {
 			continue
 		}
-		if v.ApplyVersion() < warden.MadeLoginsVersion {
-			return nil, needs.Upgrade(op, "older managers let a job make only an existing login of its zone, by the name of that secret")
-		}
 		login := ownLogin(v, registry, zone)
 		if login == nil {
 			login = &api.Secret{Id: newID(registry), Zones: []string{zone}, Login: &api.RegistryLogin{Registry: registry}}
-			var err error
-			if login.Name, err = newLoginName(v, registry, login.Id); err != nil {
-				return nil, warden.Wrap(op, err)
-			}
+			login.Name = newLoginName(v, registry, login.Id)
 			missing[login.Name] = login
 		}
 		if m.Files == nil {
@@ -45,7 +38,7 @@ func NameLogins(v *store.View, op string, t *api.TaskSpec, newID func(registry s
 		}
 		m.Secrets[i], m.Files[login.Name] = login.Name, cmp.Or(m.Files[name], registry)
 	}
-	return missing, nil
+	return missing
 }
 
 // registryMeant returns the registry that a maker in the zone means with the name, or "" if the

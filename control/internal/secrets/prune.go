@@ -16,14 +16,9 @@ import (
 // needs. Errors: CodeTooLarge if there is no such version.
 func versionToPrune(guards guarded.Checker, v *store.View, op string, of *api.Secret) (*api.SecretVersion, error) {
 	v = v.Whole() // A service that the caller cannot see keeps its version too.
-	count, noun := len(v.SecretVersions(of.Id)), lookup.NounOf(of)
+	count := len(v.SecretVersions(of.Id))
 	if count < warden.SecretVersionsMax {
 		return nil, nil
-	}
-	if v.ApplyVersion() < warden.PruneVersionsVersion {
-		return nil, warden.Hint(warden.Errorf(warden.CodeTooLarge, op, "it has %d versions, and cannot have more", count),
-			fmt.Sprintf("remove old versions that nothing uses: `wardenctl %[1]s inspect %[2]s` shows them, "+
-				"`wardenctl %[1]s rm %[2]s@N` destroys one", noun, of.Name))
 	}
 	for _, version := range UnusedVersions(v, of, RollbackVersions(v)) {
 		switch err := guards.CheckGuardedRemoval(v, store.Wrap(version)); warden.CodeOf(err) {

@@ -131,9 +131,6 @@ func tryLogin(ctx context.Context, s *core.Call, registry string, r *api.LogInRe
 func planLogin(s *core.Call, v *store.View, id, registry string,
 	r *api.LogInRequest, value []byte) (c core.Change, warnings []string, err error) {
 	c = core.Change{Kind: api.Kind_KIND_SECRET, ID: id, Action: s.Rule.Action, Name: taskspec.LoginName(registry)}
-	if err := s.TooEarly(v, "", "older managers do not know logins"); err != nil {
-		return c, nil, err
-	}
 	zones, warning, err := loginZones(s, v, registry, r)
 	if err != nil {
 		return c, nil, err
@@ -150,8 +147,8 @@ func planLogin(s *core.Call, v *store.View, id, registry string,
 	next := &api.Secret{Id: id}
 	if now != nil {
 		next = api.Clone(now)
-	} else if next.Name, err = newLoginName(v, registry, id); err != nil {
-		return c, nil, err
+	} else {
+		next.Name = newLoginName(v, registry, id)
 	}
 	next.Login, next.Zones = &api.RegistryLogin{Registry: registry, User: r.User}, zones
 	c.ID, c.Name = next.Id, next.Name

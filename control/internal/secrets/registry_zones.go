@@ -8,7 +8,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/policy"
 	"warden/store"
@@ -26,8 +25,6 @@ func loginZones(s *core.Call, v *store.View, registry string, r *api.LogInReques
 	switch zones = slices.Compact(slices.Sorted(slices.Values(r.Zones))); {
 	case r.AllZones && len(zones) > 0:
 		err = warden.Errorf(warden.CodeInvalid, "", "a login is either for all zones or for the zones that it names")
-	case r.AllZones && v.ApplyVersion() < warden.ZoneLoginsVersion:
-		err = needs.Upgrade("", "older managers keep only one login for each registry")
 	case r.AllZones:
 		err = s.Require(policy.Administer, "")
 	case len(zones) == 0:
@@ -36,14 +33,7 @@ func loginZones(s *core.Call, v *store.View, registry string, r *api.LogInReques
 	if err = cmp.Or(err, s.RequireAll(policy.Deploy, zones...)); err != nil {
 		return nil, "", err
 	}
-	replaced := replacedBy(logins, zones)
-	if v.ApplyVersion() < warden.ZoneLoginsVersion {
-		if replaced = logins; len(logins) == 0 && v.Whole().Login(registry) != nil {
-			return nil, "", needs.Upgrade("",
-				"the cluster has a login for this registry that is not for your zones, and older managers keep only one")
-		}
-	}
-	for _, l := range replaced {
+	for _, l := range replacedBy(logins, zones) {
 		if err := s.Owns(v, l); err != nil {
 			return nil, "", err
 		}
@@ -132,9 +122,6 @@ func zonesText(zones []string) string {
 // loginRecord returns the stored login that gets the zones and the value, or nil if a new record is
 // needed. The other logins in replaced lose these zones.
 func loginRecord(s *core.Call, v *store.View, registry string, zones []string, value []byte) (record *api.Secret, replaced []*api.Secret) {
-	if v.ApplyVersion() < warden.ZoneLoginsVersion {
-		return v.Login(registry), nil
-	}
 	logins := v.Logins(registry)
 	replaced = replacedBy(logins, zones)
 	candidates := replaced
@@ -157,19 +144,12 @@ func loginRecord(s *core.Call, v *store.View, registry string, zones []string, v
 
 // newLoginName returns the name of a new login. The first login for a registry has the registry's
 // name.
-func newLoginName(v *store.View, registry, id string) (string, error) {
+func newLoginName(v *store.View, registry, id string) string {
 	name := taskspec.LoginName(registry)
-	taken, err := v.Whole().SecretByName(name) != nil, v.CheckCase(api.Kind_KIND_SECRET, name)
-	switch {
-	case (taken || err != nil) && v.ApplyVersion() >= warden.ZoneLoginsVersion:
-		return taskspec.FurtherLoginName(registry, id), nil
-	case taken:
-		return "", warden.Hint(warden.Errorf(warden.CodeExists, "", "the login needs the name %s, but an ordinary secret has it", name),
-			"create that secret again under another name, and remove this one")
-	case err != nil:
-		return "", warden.Hint(err, "the login needs the name "+name+": create that secret again under another name, and remove the old one")
+	if v.Whole().SecretByName(name) != nil || v.CheckCase(api.Kind_KIND_SECRET, name) != nil {
+		return taskspec.FurtherLoginName(registry, id)
 	}
-	return name, nil
+	return name
 }
 
 // loginEffects returns a warning for each effect of a login on the zones that the request has not

@@ -7,7 +7,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/store"
 )
 
@@ -25,14 +24,8 @@ func confirmRevoked(ctx context.Context, s *core.Call, r *api.RotateSecretReques
 	done, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		c := s.ChangeOf(r.Reference)
 		c.Audited = "confirm revocation"
-		if v.ApplyVersion() < warden.StolenValuesVersion {
-			return c, needs.Upgrade(op, "older managers keep no list of stolen values")
-		}
 		if r.NotConfidential {
 			c.Audited = "confirm not confidential"
-			if v.ApplyVersion() < warden.FingerprintsVersion {
-				return c, needs.Upgrade(op, "older managers cannot keep a stolen value that is not confidential")
-			}
 		}
 		if s.Request.Effect(v) != nil {
 			c.Already = &api.Meta{}

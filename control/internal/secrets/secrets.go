@@ -16,7 +16,6 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/guarded"
 	"warden/control/internal/lookup"
-	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/internal/namelist"
 	"warden/policy"
@@ -57,21 +56,18 @@ func CreateSecret(ctx context.Context, s *core.Call, r *api.CreateSecretRequest)
 	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		record := &api.Secret{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones,
 			CurrentVersion: 1, Config: kind == api.Kind_KIND_CONFIG, TemplateDriver: r.TemplateDriver,
-			ZonesImplied: r.ZonesImplied && v.ApplyVersion() >= warden.AsPostedVersion}
+			ZonesImplied: r.ZonesImplied}
 		if err := s.GuardValue(v, record, r.GuardedVersion, r.Data, "create"); err != nil {
 			return core.Change{}, warden.Wrap(op, err)
 		}
-		if err := checkTemplate(v, op, record, r.Data); err != nil {
-			return core.Change{}, err
-		}
-		if err := needs.Configs.CheckIf(record.Config, op, v.ApplyVersion()); err != nil {
+		if err := checkTemplate(op, record, r.Data); err != nil {
 			return core.Change{}, err
 		}
 		c, err := core.Create(v, op, r.Name, record)
 		if err != nil || c.Already != nil {
 			return c, err
 		}
-		if err := lookup.CheckCase(v, op, kind, r.Name); err != nil {
+		if err := warden.Wrap(op, v.CheckCase(kind, r.Name)); err != nil {
 			return c, err
 		}
 		// Logins get their own message, because lists of secrets do not show them.
@@ -92,7 +88,7 @@ func CreateSecret(ctx context.Context, s *core.Call, r *api.CreateSecretRequest)
 		}
 		if r.AwaitsJob {
 			record.CurrentVersion = 0
-			return c, needs.Rounds.Check(op, v.ApplyVersion())
+			return c, nil
 		}
 		value, err := newValue(v, op, record, r.Data, r.Generate)
 		if err != nil {
@@ -127,11 +123,8 @@ func seal(v *store.View, of *api.Secret, version uint64, data []byte) (*api.Secr
 		return nil, err
 	}
 	sv.KeysetGeneration = cluster.KeysetGeneration
-	if v.ApplyVersion() >= warden.RoundsVersion && !of.Guarded {
-		sv.NotAfterNs = notAfter(data)
-	}
-	if v.ApplyVersion() >= warden.StolenValuesVersion && !of.Guarded {
-		sv.Leaf = leafOf(data)
+	if !of.Guarded {
+		sv.NotAfterNs, sv.Leaf = notAfter(data), leafOf(data)
 	}
 	sv.Ciphertext, sv.WrappedKey, err = secrets.SealVersion(ks, cluster.Id, of.Id, version, data)
 	return sv, err
@@ -178,9 +171,7 @@ func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest)
 		if err := s.GuardValue(v, next, r.GuardedVersion, r.Data, "rotate"); err != nil {
 			return c, warden.Wrap(op, err)
 		}
-		if !r.KnowsMakers {
-			err = mayReplace(v, op, now)
-		} else if r.Generate != nil {
+		if r.Generate != nil {
 			err = mayGenerate(v, op, now)
 		}
 		if err == nil {
@@ -193,9 +184,7 @@ func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest)
 			return c, err
 		}
 		unscheduled = r.Generate == nil && now.RotateEveryNs != 0
-		if v.ApplyVersion() >= warden.FingerprintsVersion {
-			next.RotatedByHand = !r.ByDeploy && now.Labels[api.StackLabel] != ""
-		}
+		next.RotatedByHand = !r.ByDeploy && now.Labels[api.StackLabel] != ""
 		if err := addVersion(s.Guards(), &c, v, op, next, r.Data, r.Generate); err != nil {
 			if len(v.SecretVersions(id)) >= warden.SecretVersionsMax {
 				full = id

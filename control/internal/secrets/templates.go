@@ -5,19 +5,16 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/control/internal/needs"
 	"warden/internal/clients/specrule"
 	"warden/store"
 	"warden/taskspec"
 )
 
 // checkTemplate refuses an unknown template driver, and a template with a mistake.
-func checkTemplate(v *store.View, op string, of *api.Secret, data []byte) error {
+func checkTemplate(op string, of *api.Secret, data []byte) error {
 	switch err := taskspec.CheckTemplateDriver(of.TemplateDriver); {
 	case of.TemplateDriver == "" || err != nil:
 		return warden.Wrap(op, err)
-	case v.ApplyVersion() < warden.ProgramsVersion:
-		return needs.Upgrade(op, "older managers do not support templates")
 	case of.Guarded && !of.Config: // The data is a ciphertext.
 		return nil
 	}
@@ -28,7 +25,7 @@ func checkTemplate(v *store.View, op string, of *api.Secret, data []byte) error 
 // mistake, or if it would break the templates of a service that follows it. A fault that a service
 // has without the new version is no reason to refuse, because a leaked secret must be replaceable.
 func checkNextVersion(v *store.View, op string, of *api.Secret, data []byte) error {
-	if err := checkTemplate(v, op, of, data); err != nil || of.Guarded && !of.Config {
+	if err := checkTemplate(op, of, data); err != nil || of.Guarded && !of.Config {
 		return err
 	}
 	stored := Values(v)

@@ -8,7 +8,6 @@ import (
 	"warden/api"
 	"warden/control/internal/authority"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/internal/keys/firstfiles"
 	"warden/store"
 )
@@ -25,9 +24,6 @@ func answerExposure(ctx context.Context, s *core.Call, r *api.UpdateServiceReque
 		c, now, err := s.ChangeOfService(v, op, r.Reference)
 		if err != nil {
 			return c, err
-		}
-		if v.ApplyVersion() < warden.ReloadVersion {
-			return c, needs.Upgrade(op, "older managers do not know which tasks may trust a stolen CA")
 		}
 		answer := &api.AnswerExposure{ServiceId: c.ID, RestartBefore: r.Answer.RestartBefore, VouchedBefore: r.Answer.VouchedBefore}
 		c.Ops, c.Audited = []*api.Operation{{Of: &api.Operation_AnswerExposure{AnswerExposure: answer}}}, firstfiles.AuditAction(answer)

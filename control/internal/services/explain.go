@@ -45,16 +45,14 @@ func ExplainPlacement(ctx context.Context, s *core.Call, r *api.ExplainPlacement
 		if v.ServiceByName(service.Spec.Name) != nil {
 			return nil, warden.Errorf(warden.CodeExists, op, "a service named %s exists", service.Spec.Name)
 		}
-		if _, err := secrets.NameLogins(v, op, service.Spec.Task, func(string) string { return warden.NewID() }); err != nil {
-			return nil, err
-		}
+		secrets.NameLogins(v, service.Spec.Task, func(string) string { return warden.NewID() })
 		if err := checkService(v, op, service.Spec, nil, nil); err != nil {
 			return nil, err
 		}
 		if err := s.Authorise(v, store.Put(service, 0)); err != nil {
 			return nil, warden.Wrap(op, err)
 		}
-		service.Ports, service.FollowsData = service.Spec.Ports, v.ApplyVersion() >= warden.DataElsewhereVersion
+		service.Ports, service.FollowsData = service.Spec.Ports, true
 	}
 	states, err := s.NodeStates(ctx, v)
 	if err != nil {

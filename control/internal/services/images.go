@@ -6,7 +6,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -68,20 +67,8 @@ func ResolveImage(ctx context.Context, s *core.Call, r *api.ResolveImageRequest)
 		return reply, nil
 	}
 	log.Info("found the digest of an image", "pinned", pinned)
-	if v.ApplyVersion() < warden.ProgramsVersion {
-		platforms = withoutVariants(platforms) // An older leader would find no node for a variant.
-	}
 	reply.Image, reply.Platforms = pinned, platforms
 	return reply, nil
-}
-
-// withoutVariants shortens platforms such as "linux/amd64/v3" to "linux/amd64".
-func withoutVariants(platforms []string) (short []string) {
-	for _, p := range platforms {
-		parts := strings.Split(p, "/")
-		short = append(short, strings.Join(parts[:min(2, len(parts))], "/"))
-	}
-	return short
 }
 
 // askRegistry returns the image with its digest, and its platforms if the registry names them.
@@ -160,6 +147,9 @@ func Images(ctx context.Context, s *core.Call, r *api.NodeImagesRequest) (*api.I
 		return nil, err
 	}
 	op, ask := "listing the images of node "+n.Hostname, &api.ImagesRequest{Prune: r.Prune}
+	if err := core.CheckUpgraded(n); err != nil {
+		return nil, err
+	}
 	if r.Prune {
 		op, ask.Keep = "removing images of node "+n.Hostname, NeededImages(v, n)
 		if err := s.Owns(v, n); err != nil {

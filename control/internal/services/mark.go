@@ -6,14 +6,13 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/store"
 )
 
 // proposedMark returns the mark of a request in the form that a command proposes. It returns nil if
-// there is no mark, or if older managers could not store it.
-func proposedMark(v *store.View, asked *api.DeployMark) *api.DeployMark {
-	if asked == nil || v.ApplyVersion() < warden.DeployMarksVersion {
+// there is no mark.
+func proposedMark(asked *api.DeployMark) *api.DeployMark {
+	if asked == nil {
 		return nil
 	}
 	return &api.DeployMark{Id: asked.Id, Services: asked.Services, Effect: asked.Effect}
@@ -27,10 +26,7 @@ func markDeploy(ctx context.Context, s *core.Call, r *api.UpdateServiceRequest) 
 		if err != nil {
 			return c, err
 		}
-		mark := proposedMark(v, r.Deploy)
-		if mark == nil {
-			return c, needs.Upgrade(op, "older managers do not record deploys")
-		}
+		mark := proposedMark(r.Deploy)
 		c.Ops = []*api.Operation{{Of: &api.Operation_MarkDeploy{MarkDeploy: &api.MarkDeploy{ServiceId: c.ID, Mark: mark}}}}
 		return c, nil
 	})

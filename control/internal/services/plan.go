@@ -177,7 +177,7 @@ func (p *rehearsal) try(ctx context.Context, step *api.PlanStep, whole *api.Task
 	case rotate != nil:
 		_, err = secrets.RotateSecret(ctx, s,
 			&api.RotateSecretRequest{Reference: rotate.Reference, Data: value(rotate.Data, rotate.Generate), Generate: rotate.Generate,
-				KnowsMakers: rotate.KnowsMakers, Revoked: rotate.Revoked, NotConfidential: rotate.NotConfidential})
+				Revoked: rotate.Revoked, NotConfidential: rotate.NotConfidential})
 	case step.GetCreateService() != nil:
 		reply, err = CreateService(ctx, s, step.GetCreateService())
 	case step.GetUpdateService() != nil:
@@ -203,7 +203,7 @@ func (p *rehearsal) audit(step *api.PlanStep, err error) {
 	switch code := warden.CodeOf(err); {
 	case !s.Limited() && code != warden.CodeDenied:
 		// Quotas and the rules for protected services bind admins too, and have these codes.
-		if ruled && (code == warden.CodeTooLarge || code == warden.CodeInUse) && s.Seen().ApplyVersion() >= warden.AuditDetailsVersion {
+		if ruled && (code == warden.CodeTooLarge || code == warden.CodeInUse) {
 			s.Refused(action, err, s.Named(kind, req))
 		}
 	case code == warden.CodeDenied, code == warden.CodeExists, ruled:

@@ -1,7 +1,6 @@
 package services
 
 import (
-	"cmp"
 	"context"
 
 	"warden"
@@ -9,7 +8,6 @@ import (
 	"warden/control/internal/access"
 	"warden/control/internal/cluster"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/control/internal/zones"
 )
 
@@ -18,7 +16,7 @@ import (
 func tryAsAdmin(ctx context.Context, s *core.Call, step *api.PlanStep) (*api.ChangeReply, error) {
 	const op = "checking the plan"
 	if method, request := callOf(step); request != nil {
-		if err := cmp.Or(s.PermitInTrial(method, request), needs.ClusterFile.Check(op, s.Seen().ApplyVersion())); err != nil {
+		if err := s.PermitInTrial(method, request); err != nil {
 			return nil, err
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/store"
 )
 
@@ -24,9 +23,6 @@ func retryTasks(ctx context.Context, s *core.Call, r *api.UpdateServiceRequest) 
 		c, now, err := s.ChangeOfService(v, op, r.Reference)
 		if err != nil {
 			return c, err
-		}
-		if v.ApplyVersion() < warden.RetryTasksVersion {
-			return c, needs.Upgrade(op, "older managers always wait out a restart delay")
 		}
 		c.Ops, c.Audited = []*api.Operation{{Of: &api.Operation_RetryTasks{RetryTasks: &api.RetryTasks{ServiceId: c.ID}}}}, "retry tasks"
 		if !slices.ContainsFunc(v.PresentByService(c.ID), isFailing) {

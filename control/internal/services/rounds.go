@@ -8,7 +8,6 @@ import (
 	"warden/api"
 	"warden/control/internal/core"
 	"warden/control/internal/guarded"
-	"warden/control/internal/needs"
 	"warden/control/internal/secrets"
 	"warden/internal/clients/specrule"
 	"warden/store"
@@ -18,9 +17,6 @@ import (
 func checkRounds(v *store.View, op string, spec *api.ServiceSpec) error {
 	if !spec.HasRounds() {
 		return warden.Wrap(op, spec.CheckTimeout())
-	}
-	if err := needs.Rounds.Check(op, v.ApplyVersion()); err != nil {
-		return err
 	}
 	if err := guarded.NotInGuarded(v, "managers cannot start jobs there", spec.Task.Zone); err != nil {
 		return warden.Hint(warden.Wrap(op, err), api.GuardedRoundsHint)
@@ -36,8 +32,8 @@ func checkRounds(v *store.View, op string, spec *api.ServiceSpec) error {
 }
 
 // nameLogins calls secrets.NameLogins with IDs that are the same if the call is repeated.
-func nameLogins(s *core.Call, v *store.View, op string, spec *api.ServiceSpec) (map[string]*api.Secret, error) {
-	return secrets.NameLogins(v, op, spec.Task, func(registry string) string {
+func nameLogins(s *core.Call, v *store.View, spec *api.ServiceSpec) map[string]*api.Secret {
+	return secrets.NameLogins(v, spec.Task, func(registry string) string {
 		return s.Request.NewID(s.ClusterID+"/login/"+registry, api.Kind_KIND_SECRET)
 	})
 }

@@ -1,20 +1,8 @@
 package services
 
 import (
-	"warden"
 	"warden/api"
-	"warden/control/internal/needs"
-	"warden/store"
 )
-
-// checkRun refuses the settings of `docker run` while older managers would ignore them.
-func checkRun(v *store.View, op string, spec *api.ServiceSpec) error {
-	c := spec.Task.Container
-	if v.ApplyVersion() < warden.RunVersion && (spec.Run != nil || c.GetStdin() != api.Stdin_STDIN_UNSPECIFIED || c.GetReportExposed()) {
-		return needs.Upgrade(op, "older managers cannot run single containers")
-	}
-	return nil
-}
 
 // keepRun completes the new spec of a container from a client that knows only services. Such a
 // client must neither turn the container into a service nor start it by accident.

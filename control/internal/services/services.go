@@ -17,7 +17,6 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/fenced"
 	"warden/control/internal/lookup"
-	"warden/control/internal/needs"
 	"warden/control/internal/networks"
 	"warden/control/internal/renewal"
 	"warden/control/internal/secrets"
@@ -49,7 +48,7 @@ func CreateService(ctx context.Context, s *core.Call, r *api.CreateServiceReques
 		if err := s.PlaceSpec(spec); err != nil {
 			return core.Change{}, warden.Wrap(op, err)
 		}
-		service := &api.Service{Id: id, Spec: spec, Deploy: proposedMark(v, r.Deploy)}
+		service := &api.Service{Id: id, Spec: spec, Deploy: proposedMark(r.Deploy)}
 		c, err := core.Create(v, op, spec.Name, service)
 		if err != nil || c.Already != nil {
 			return c, err
@@ -58,14 +57,11 @@ func CreateService(ctx context.Context, s *core.Call, r *api.CreateServiceReques
 			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "a service with this name exists"),
 				"choose another name, or remove that service")
 		}
-		logins, err := nameLogins(s, v, op, spec)
-		if err != nil {
-			return c, err
-		}
+		logins := nameLogins(s, v, spec)
 		if err := checkService(v, op, spec, nil, s.WholeTask); err != nil {
 			return c, err
 		}
-		service.FollowsData = v.ApplyVersion() >= warden.DataElsewhereVersion && spec.Run == nil
+		service.FollowsData = spec.Run == nil
 		service.VolumesHeld = r.Recreated && volumes.HoldsRecreated(v, service)
 		err = secrets.PlanMade(s, &c, v, op, spec.Task, logins)
 		return c, err
@@ -117,10 +113,7 @@ func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceReques
 		if err := cmp.Or(s.PlaceSpec(next.Spec), s.CheckNothingHidden(now.Spec.Task, next.Spec.Task)); err != nil {
 			return c, warden.Wrap(op, err)
 		}
-		logins, err := nameLogins(s, v, op, next.Spec)
-		if err != nil {
-			return c, err
-		}
+		logins := nameLogins(s, v, next.Spec)
 		if err := checkService(v, op, next.Spec, now.Spec.Task, s.WholeTask); err != nil {
 			return c, err
 		}
@@ -128,11 +121,11 @@ func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceReques
 			c.Already = now.Meta
 		}
 		if !sameSettings(now.Spec, next.Spec) || now.UpdateStatus.GetState().Paused() {
-			next.Deploy = proposedMark(v, r.Deploy)
+			next.Deploy = proposedMark(r.Deploy)
 		}
 		c.Ops, c.Warnings = []*api.Operation{store.Put(next, r.Version)}, runWarnings(now, next)
 		err = secrets.PlanMade(s, &c, v, op, next.Spec.Task, logins)
-		if err == nil && r.NoteRepost && v.ApplyVersion() >= warden.AsPostedVersion {
+		if err == nil && r.NoteRepost {
 			noteRepost(&c, now, next)
 		}
 		return c, err
@@ -192,7 +185,7 @@ func ScaleService(ctx context.Context, s *core.Call, r *api.ScaleServiceRequest)
 		sv := api.Clone(now) // a paused update stays paused
 		sv.Spec.Replicas, sv.Previous = r.Replicas, nil
 		if r.Replicas > now.Spec.Replicas { // A higher slot can make a name too long.
-			if _, _, err := specrule.SampleTask(sv.Spec, max(1, v.ApplyVersion())); err != nil {
+			if _, _, err := specrule.SampleTask(sv.Spec, core.RulesOf(v)); err != nil {
 				return c, warden.Wrap(op, err)
 			}
 		}
@@ -213,9 +206,6 @@ func RollBackService(ctx context.Context, s *core.Call, r *api.ReferenceRequest)
 	id := ""
 	reply, err = s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		c := s.ChangeOf(r.Reference)
-		if err := s.TooEarly(v, op, "older managers cannot roll services back"); err != nil {
-			return c, err
-		}
 		var err error
 		if id, err = v.Resolve(api.Kind_KIND_SERVICE, r.Reference); err != nil {
 			return c, err
@@ -256,9 +246,6 @@ func RollBackService(ctx context.Context, s *core.Call, r *api.ReferenceRequest)
 func RebalanceService(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	op := "rebalancing service " + r.Reference
 	return s.Commit(ctx, func(v *store.View) (core.Change, error) {
-		if err := s.TooEarly(v, op, "older managers cannot rebalance services"); err != nil {
-			return s.ChangeOf(r.Reference), err
-		}
 		c, now, err := s.ChangeOfService(v, op, r.Reference)
 		if err != nil {
 			return c, err
@@ -310,14 +297,8 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now, whole *a
 	if err := taskspec.CheckService(spec.Orders(), warden.ApplyVersion); err != nil {
 		return warden.Wrap(op, err)
 	}
-	if err := checkPolicies(v, op, spec); err != nil {
+	if err := specrule.CheckOrder(op, spec); err != nil {
 		return err
-	}
-	if err := checkRun(v, op, spec); err != nil {
-		return err
-	}
-	if v.ApplyVersion() < warden.DockerFieldsVersion {
-		spec.DockerFields = nil // The service runs the same without them.
 	}
 	if err := taskspec.CheckDockerFields(spec.DockerFields); err != nil {
 		return warden.Wrap(op, err)
@@ -330,17 +311,14 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now, whole *a
 			return warden.Wrap(op, err)
 		}
 	}
-	if err := checkPlacement(v, op, spec); err != nil {
+	if err := checkPlacement(op, spec); err != nil {
 		return err
 	}
-	if err := checkServiceNames(v, op, spec); err != nil {
-		return err
+	if err := v.CheckCase(api.Kind_KIND_SERVICE, spec.Name); err != nil {
+		return warden.Wrap(op, err)
 	}
 	if v.Zone(t.Zone) == nil {
 		return lookup.NoZone(op, t.Zone)
-	}
-	if err := needs.Configs.CheckIf(len(t.Configs) > 0, op, v.ApplyVersion()); err != nil {
-		return err
 	}
 	for _, kind := range []api.Kind{api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG} {
 		if err := resolveFiles(v, op, t, kind, now == nil); err != nil {
@@ -348,33 +326,14 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now, whole *a
 		}
 	}
 	servicespec.Normalize(spec, v.ApplyVersion()) // Only now is it known which files are templates.
-	networked := t.Network != nil || len(spec.Ports) > 0 || spec.EndpointMode != api.EndpointMode_ENDPOINT_MODE_UNSPECIFIED
-	contained := t.Container != nil || t.Health != nil || t.Resources.GetLimitPids() != 0 || len(t.Mounts) > 0
-	if err := cmp.Or(needs.Networks.CheckIf(networked, op, v.ApplyVersion()),
-		needs.Containers.CheckIf(contained, op, v.ApplyVersion())); err != nil {
-		return err
-	}
-	if n := len(spec.Ports); n > warden.FewPortsMax && v.ApplyVersion() < warden.HabitsVersion {
-		return needs.Upgrade(op, "older managers allow %d published ports, not %d", warden.FewPortsMax, n)
-	}
 	if err := networks.ResolveNetworks(v, op, t); err != nil {
 		return err
 	}
 	if err := specrule.CheckPorts(op, spec); err != nil {
 		return err
 	}
-	if d := time.Duration(t.RestartDelayNs); d > warden.RestartDelayMax &&
-		d <= warden.RestartPauseMax && v.ApplyVersion() < warden.RestartDelayVersion {
-		return needs.Upgrade(op, "the restart delay can be at most %s until all managers are upgraded, not %s", warden.RestartDelayMax, d)
-	}
-	rules := max(1, v.ApplyVersion())
-	if setting := t.NewSetting(); setting != "" && rules < warden.ProgramsVersion {
-		return needs.Upgrade(op, "older managers do not support %s", setting)
-	}
-	if option := t.NewOption(); option != "" && rules < warden.NewOptionsVersion {
-		return needs.Upgrade(op, "older managers do not support %s", option)
-	}
-	if err := checkEdition(op, t.Edition, rules); err != nil {
+	rules := core.RulesOf(v)
+	if err := checkEdition(op, t.Edition); err != nil {
 		return err
 	}
 	if err := taskspec.Check(t.Values(rules)); err != nil {
@@ -384,13 +343,10 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now, whole *a
 		return err
 	}
 	if newer := fieldrule.Newer(spec, rules); len(newer) > 0 {
-		return needs.Upgrade(op, "older managers would ignore %s", strings.ReplaceAll(string(newer[0].Name()), "_", "-"))
+		return core.ManagersTooOld(op, "older managers would ignore %s", strings.ReplaceAll(string(newer[0].Name()), "_", "-"))
 	}
 	if err := cmp.Or(warden.Wrap(op, cmp.Or(spec.CheckReload(), spec.CheckExclusive())), specrule.CheckNames(op, spec, now)); err != nil {
 		return err
-	}
-	if rules < warden.GatewayVersion && t.Values(rules).Container.NamesNode() {
-		return needs.Upgrade(op, "older managers would give tasks with %s to nodes that do not know it", taskspec.HostGateway)
 	}
 	var has *taskspec.Spec
 	if now != nil {
@@ -408,40 +364,12 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now, whole *a
 
 // checkEdition refuses an edition of the defaults that the cluster does not know. A later release
 // would otherwise change the behaviour of the service.
-func checkEdition(op string, edition, applyVersion uint32) error {
-	switch {
-	case edition != 0 && edition != warden.EditionsVersion:
+func checkEdition(op string, edition uint32) error {
+	if edition != 0 && edition != warden.FirstEdition {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "this manager does not know edition %d of the defaults", edition),
 			"leave out the edition")
-	case edition > applyVersion:
-		return needs.Upgrade(op, "older managers do not know edition %d of the defaults", edition)
 	}
 	return nil
-}
-
-// checkPolicies refuses update and rollback settings that are contradictory, or that older managers
-// would ignore.
-func checkPolicies(v *store.View, op string, spec *api.ServiceSpec) error {
-	plain := func(p *api.UpdatePolicy) bool {
-		return p.GetFailureAction() == 0 && p.GetMonitorNs() == 0 && p.GetMaxFailureRatio() == 0 && p.GetOrder() == 0
-	}
-	if v.ApplyVersion() < warden.ContainersVersion &&
-		(spec.Rollback != nil || spec.Task.RestartWindowNs != 0 || !plain(spec.Update) || spec.Mode.Word() != taskspec.ModeReplicated) {
-		return needs.Upgrade(op, "older managers would ignore its mode, or how it is to be updated, rolled back and restarted")
-	}
-	return specrule.CheckOrder(op, spec)
-}
-
-// checkOnChange refuses an on-change setting that would have no effect.
-func checkOnChange(v *store.View, op, noun string, ref *api.SecretReference) error {
-	switch {
-	case ref.OnChange == api.OnChange_ON_CHANGE_UNSPECIFIED && ref.Signal == "":
-	case v.ApplyVersion() < warden.ContainersVersion:
-		return needs.Upgrade(op, "older managers would ignore on-change of %s %q", noun, ref.SecretName)
-	case ref.OnChange == api.OnChange_ON_CHANGE_COMMAND && v.ApplyVersion() < warden.ReloadVersion:
-		return needs.Upgrade(op, "older managers do not support on-change=command of %s %q", noun, ref.SecretName)
-	}
-	return specrule.CheckOnChange(op, noun, ref)
 }
 
 // resolveFiles resolves each secret or config and its pinned or current version. It refuses any
@@ -474,7 +402,7 @@ func resolveFiles(v *store.View, op string, t *api.TaskSpec, kind api.Kind, crea
 					verb, noun, strings.Join(file.Zones, ", ")))
 		}
 		ref.SecretId, ref.SecretName, ref.Templated = id, file.Name, file.TemplateDriver != ""
-		if err := checkOnChange(v, op, noun, ref); err != nil {
+		if err := specrule.CheckOnChange(op, noun, ref); err != nil {
 			return err
 		}
 		n := cmp.Or(ref.Version, file.CurrentVersion)
@@ -493,11 +421,8 @@ func resolveFiles(v *store.View, op string, t *api.TaskSpec, kind api.Kind, crea
 	return specrule.CheckTotal(op, kind, total)
 }
 
-// checkTaskIdentity refuses an identity that is invalid, or that older managers would ignore.
+// checkTaskIdentity refuses an identity that is invalid.
 func checkTaskIdentity(v *store.View, op string, spec *api.ServiceSpec) error {
-	if spec.Task.Identity != nil && v.ApplyVersion() < warden.IdentityVersion {
-		return needs.Upgrade(op, "older managers would run its tasks without an identity")
-	}
 	if v.Zone(spec.Task.Zone).GetGuard() != nil {
 		if err := taskspec.RefuseGuardedAudiences(spec.Task.Identity.GetAudiences()); err != nil {
 			return warden.Wrap(op, err)

@@ -49,7 +49,7 @@ func ClusterFacts(v *store.View, now time.Time) *api.ClusterFacts {
 			f.Workers++
 		}
 		expired, near, _ := expiry(n, now)
-		count(&f.NodesShortOfDisk, shortDisk(v, n) != nil)
+		count(&f.NodesShortOfDisk, n.GetDescription().WorstDisk() != nil)
 		count(&f.LeavesExpired, expired)
 		count(&f.LeavesNearExpiry, near)
 		count(&f.LeavesOldIssuer, n.GetLeafGeneration() < f.IssuingGeneration)

@@ -71,15 +71,15 @@ func crowdedFiles(v *store.View) (found finding.List) {
 		if f.CurrentVersion < warden.SecretVersionsMax/2 { // Most files need no closer look.
 			continue
 		}
-		kept, advice := len(v.SecretVersions(f.Id)), "upgrade all managers, or delete old ones for good with `wardenctl "+lookup.NounOf(f)+" rm`"
-		if near(kept, warden.SecretVersionsMax) && v.ApplyVersion() >= warden.PruneVersionsVersion {
+		kept := len(v.SecretVersions(f.Id))
+		if near(kept, warden.SecretVersionsMax) {
 			if rollbacks == nil {
 				rollbacks = secrets.RollbackVersions(v)
 			}
-			kept, advice = kept-len(secrets.UnusedVersions(v, f, rollbacks)), secrets.FreeVersions(f)
+			kept -= len(secrets.UnusedVersions(v, f, rollbacks))
 		}
 		if near(kept, warden.SecretVersionsMax) {
-			found.Add(finding.ManyVersions, lookup.NounOf(f), f.Name, kept, warden.SecretVersionsMax, advice)
+			found.Add(finding.ManyVersions, lookup.NounOf(f), f.Name, kept, warden.SecretVersionsMax, secrets.FreeVersions(f))
 		}
 	}
 	return found

@@ -5,26 +5,16 @@ import (
 	"strconv"
 	"time"
 
-	"warden"
 	"warden/api"
-	"warden/control/internal/lookup"
 	"warden/control/internal/report"
 	"warden/internal/clients/finding"
 	"warden/store"
-	"warden/taskspec"
 )
 
 // logTroubles says where the output of tasks does not reach the destination that somebody expects.
 // states holds the states of nodes, in their order. Pure.
 func logTroubles(v *store.View, nodes []*api.Node, states []*api.NodeState) (found finding.List) {
-	if v.ApplyVersion() < warden.LogForwardVersion {
-		return nil
-	}
 	zoneDestination := func(n *api.Node) string { return v.Zone(n.Zone).GetTaskPolicy().GetLogForward() }
-	tooOld := func(n *api.Node) bool {
-		to, version := zoneDestination(n), n.GetDescription().GetApplyVersion()
-		return to != "" && version < warden.LogForwardVersion || taskspec.UsesLineFeeds(to) && version < warden.NewOptionsVersion
-	}
 	// Many nodes have the same trouble, so each trouble gets one finding, which names the hosts.
 	type trouble struct{ subject, detail, when string }
 	failures, gaps, drivers := map[trouble][]*api.Node{}, map[trouble][]*api.Node{}, map[trouble][]*api.Node{}
@@ -32,9 +22,6 @@ func logTroubles(v *store.View, nodes []*api.Node, states []*api.NodeState) (fou
 	for i, n := range nodes {
 		add := func(to map[trouble][]*api.Node, t trouble) { to[t] = append(to[t], n) }
 		for _, t := range n.GetDescription().GetLogTroubles() {
-			if t.GetDestination() == zoneDestination(n) && tooOld(n) {
-				continue // LogsOldNodes has the remedy.
-			}
 			if t.GetFailure() != "" && states[i].GetLiveness() == api.Liveness_LIVENESS_READY {
 				add(failures, trouble{subject: t.Destination, detail: t.Failure})
 			}
@@ -66,7 +53,6 @@ func logTroubles(v *store.View, nodes []*api.Node, states []*api.NodeState) (fou
 	slices.Sort(full)
 	found.Add(finding.LogsDiskFull, full)
 	found = report.PerNode(found.Sorted())
-	found.Add(finding.LogsOldNodes, lookup.OlderNodes(nodes, warden.NewOptionsVersion, tooOld))
 	found.Add(finding.LogsForbidden, unforwarded(v))
 	return found
 }

@@ -9,12 +9,12 @@ import (
 	"warden"
 	"warden/api"
 	"warden/clusterhealth"
+	"warden/control/internal/core"
 	"warden/control/internal/nodes"
 	"warden/control/internal/report"
 	"warden/control/internal/zones"
 	"warden/internal/clients/browse"
 	"warden/internal/clients/finding"
-	"warden/internal/clients/older"
 	"warden/internal/state/reinstall"
 	"warden/store"
 )
@@ -55,7 +55,8 @@ func reportNodes(r report.Status, v *store.View, hidden []*api.NodeState, isLed 
 		}
 		r.Join(leadersFindings(n, state), nodeFindings(n, state, now))
 		zones.ReportGuard(r, v, n, now)
-		if d := shortDisk(v, n); d != nil {
+		// The last report of a node that is down still counts, because the disk may be the reason.
+		if d := n.GetDescription().WorstDisk(); d != nil {
 			r.Add(finding.DiskShort, n, clusterhealth.AboutDisk(d))
 		}
 		nodes.ReportKept(r, v, n, state)
@@ -79,9 +80,6 @@ func reportNodes(r report.Status, v *store.View, hidden []*api.NodeState, isLed 
 
 // leadersFindings returns what the leader says about a node.
 func leadersFindings(n *api.Node, state *api.NodeState) (found finding.List) {
-	if len(state.Causes) == 0 && state.Message != "" {
-		return finding.List{older.Message(n, state, state.Message)}
-	}
 	for _, cause := range state.Causes {
 		kind := finding.KindOf(cause)
 		if kind.Code != cause.Code { // The leader is newer.
@@ -129,15 +127,6 @@ func nodeFindings(n *api.Node, state *api.NodeState, now time.Time) (found findi
 	return found
 }
 
-// shortDisk returns the node's worst disk, or nil if its disks have room. The last report of a node
-// that is down still counts, because the disk may be the reason.
-func shortDisk(v *store.View, n *api.Node) *api.ShortDisk {
-	if v.ApplyVersion() < warden.DisksVersion {
-		return nil
-	}
-	return n.GetDescription().WorstDisk()
-}
-
 // hiddenManagers returns the managers that count towards the majority and that the view hides.
 func hiddenManagers(v *store.View) []*api.Node {
 	return slices.DeleteFunc(v.Whole().Managers(), func(n *api.Node) bool {
@@ -154,6 +143,17 @@ func oldManagers(v *store.View) []string {
 	for _, n := range v.Whole().Managers() {
 		if n.GetDescription().GetApplyVersion() < warden.ApplyVersion {
 			old = append(old, n.Hostname)
+		}
+	}
+	slices.Sort(old)
+	return old
+}
+
+// oldWorkers names the workers that wait for an upgrade, each with its release.
+func oldWorkers(nodes []*api.Node) (old []string) {
+	for _, n := range nodes {
+		if n.NeedsUpgrade() && n.EffectiveRole() != api.Role_ROLE_MANAGER {
+			old = append(old, n.Hostname+" (release "+core.ReleaseOf(n)+")")
 		}
 	}
 	slices.Sort(old)

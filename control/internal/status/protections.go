@@ -39,7 +39,7 @@ func droppedProtections(nodes []*api.Node) (found finding.List) {
 	}
 	drops := map[drop][]*api.Node{}
 	for _, n := range nodes {
-		// An older manager stores the list without checking it.
+		// A list that a manager of an earlier release has stored was not checked.
 		all := n.GetDescription().GetDroppedProtections()
 		for _, p := range all[:min(len(all), protection.DroppedMax)] {
 			d := drop{cmp.Or(protectionKinds[p.GetName()], finding.ProtectionDropped), warden.Cut(p.GetReason(), warden.LabelValueMax)}

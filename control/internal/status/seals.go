@@ -17,7 +17,7 @@ const clearKeyGrace = 10 * time.Second
 // sealFindings returns what nodes report about their sealed keys. Sealing is optional, so a node
 // that does not ask for it has no finding. Pure.
 func sealFindings(nodes []*api.Node, now time.Time) (found finding.List) {
-	// An older manager stores the texts without checking them.
+	// Texts that a manager of an earlier release has stored were not checked.
 	quote := func(text string) string { return strconv.Quote(warden.Cut(text, warden.LabelValueMax)) }
 	var unreplaced []*api.Node
 	byZone := map[string][]*api.Node{}

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"warden"
 	"warden/api"
 	"warden/clusterhealth"
 	"warden/control/internal/authority"
@@ -39,14 +38,12 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 		Networks: uint32(len(v.Networks())), AddressPools: c.GetAddressPools(),
 		DataPathPort: c.GetDataPathPort(), AuditRetentionNs: int64(c.AuditRetention()), AutoUnlock: c.GetAutoUnlock(),
 	}
-	if v.ApplyVersion() >= warden.NetworksVersion {
-		for _, sv := range v.Services() {
-			switch t := sv.GetSpec().GetTask(); {
-			case t.SharesHostNetwork():
-				r.ServicesHostNetwork++
-			case t.GetNetwork() == nil: // the task runs an image
-				r.ServicesNetworkUnset++
-			}
+	for _, sv := range v.Services() {
+		switch t := sv.GetSpec().GetTask(); {
+		case t.SharesHostNetwork():
+			r.ServicesHostNetwork++
+		case t.GetNetwork() == nil: // the task runs an image
+			r.ServicesNetworkUnset++
 		}
 	}
 	r.LeaderHostname = v.Whole().Node(r.LeaderId).GetHostname()
@@ -141,6 +138,7 @@ func find(r report.Status, v *store.View, in inputs) {
 		r.Join(cluster.Rotations(v, in.states), recovery(v, in.states))
 	}
 	r.Add(finding.Upgrading, oldManagers(v))
+	r.Add(finding.WorkersTooOld, oldWorkers(visible))
 	r.Join(networks.Faults(v, r.Nodes, now), networks.Families(v, r.Nodes), networks.MissingBridges(v))
 	r.Join(fenced.Findings(v, r.Nodes, now))
 	r.Join(failureLoops(v, now), blockedServices(v, in.gapsOf))

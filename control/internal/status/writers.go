@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 
-	"warden"
 	"warden/api"
 	"warden/internal/clients/finding"
 	"warden/internal/clients/specrule"
@@ -14,9 +13,6 @@ import (
 // twoWriters names the folders that can get two writers, and gives the ways out for the first
 // service. Pure.
 func twoWriters(v *store.View) (found finding.List) {
-	if v.ApplyVersion() < warden.ExclusiveVersion { // The managers would refuse both ways out.
-		return nil
-	}
 	var folders []string
 	var first *api.Service
 	for _, s := range v.Services() {

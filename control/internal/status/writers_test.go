@@ -7,7 +7,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/clients/finding"
-	"warden/store"
 	"warden/store/storetest"
 )
 
@@ -18,13 +17,8 @@ func TestStatusNamesFoldersWithTwoWriters(t *testing.T) {
 		s.Spec.Replicas, s.Spec.SharedWrites = 1, isShared
 		return s
 	}
-	viewAt := func(applyVersion uint32) *store.View {
-		c := storetest.Cluster(warden.NewID())
-		c.ApplyVersion = applyVersion
-		return viewWith(t, c, storetest.Zone("default"), storetest.Zone("pci"),
-			service("db", "default", false), service("uploads", "default", true), service("cards", "pci", false))
-	}
-	whole := viewAt(warden.ExclusiveVersion)
+	whole := viewWith(t, storetest.Cluster(warden.NewID()), storetest.Zone("default"), storetest.Zone("pci"),
+		service("db", "default", false), service("uploads", "default", true), service("cards", "pci", false))
 	if got := twoWriters(whole).Lines(); len(got) != 1 || strings.Count(got[0], " of service ") != 2 {
 		t.Errorf("twoWriters(all zones) = %q, want one note with two folders", got)
 	}
@@ -33,8 +27,5 @@ func TestStatusNamesFoldersWithTwoWriters(t *testing.T) {
 	const want = "two writers: /srv/db of service db. To allow only one, as a database needs, run `wardenctl service update --exclusive db`"
 	if got := found.Lines(); len(got) != 1 || !strings.Contains(got[0], want) || len(finding.Ready(found[0])) != 2 {
 		t.Errorf("twoWriters(one zone) = %q, want %q and two remedies", got, want)
-	}
-	if got := twoWriters(viewAt(warden.ExclusiveVersion - 1)).Lines(); len(got) > 0 {
-		t.Errorf("twoWriters(older managers) = %q, want nothing", got)
 	}
 }

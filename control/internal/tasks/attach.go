@@ -9,7 +9,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/policy"
 	"warden/store"
 )
@@ -64,8 +63,8 @@ func Attach(s *core.Call, from core.ExecStream, asked *api.ExecStart) error {
 // checkAttach finds the task, and returns why the caller cannot attach to it according to v. A task
 // that waits for a node passes.
 func (e *execution) checkAttach(v *store.View) error {
-	if v.ApplyVersion() < e.call.Rule.Since || e.call.OpenExec == nil {
-		return needs.Upgrade("", "attaching becomes available when all managers are upgraded")
+	if e.call.OpenExec == nil {
+		return errNoRelay
 	}
 	if err := e.locate(v); err != nil {
 		return err
@@ -85,7 +84,7 @@ func (e *execution) checkAttach(v *store.View) error {
 		return denial
 	}
 	e.start.Steers = denial == nil
-	if err := e.checkAlive(warden.RunVersion, "attach"); !errors.Is(err, errNoNode) || !e.onItsWay() || e.task.GetNodeId() != "" {
+	if err := e.checkAlive("attach"); !errors.Is(err, errNoNode) || !e.onItsWay() || e.task.GetNodeId() != "" {
 		return err
 	}
 	return nil

@@ -3,10 +3,8 @@ package tasks
 import (
 	"cmp"
 
-	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/store"
 )
 
@@ -16,10 +14,10 @@ func Copy(s *core.Call, from core.ExecStream, asked *api.ExecStart) error {
 	files := cmp.Or(asked.GetCopy(), &api.FileCopy{})
 	e.start.Copy, e.start.Stdin, e.start.Terminal = files, files.Direction == api.FileCopy_IN, nil
 	check := func(v *store.View) error {
-		if v.ApplyVersion() < s.Rule.Since || s.OpenExec == nil {
-			return needs.Upgrade("", "files can be copied when all managers are upgraded")
+		if s.OpenExec == nil {
+			return errNoRelay
 		}
-		return e.checkRun(v, warden.CopyVersion, "cp")
+		return e.checkRun(v, "cp")
 	}
 	return e.run(from, "a part of the files may have been copied; repeat the copy", check,
 		&api.AuditField{Name: "direction", Values: []string{files.Direction.Word()}},

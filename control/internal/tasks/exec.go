@@ -7,7 +7,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/store"
 )
 
@@ -105,22 +104,22 @@ func (e *execution) locate(v *store.View) error {
 
 // checkExec finds the task, and returns why the command cannot run in it according to v.
 func (e *execution) checkExec(v *store.View) error {
-	if v.ApplyVersion() < e.call.Rule.Since || e.call.OpenExec == nil {
-		return needs.Exec.Refusal("")
+	if e.call.OpenExec == nil {
+		return errNoRelay
 	}
-	return e.checkRun(v, warden.ExecVersion, "exec")
+	return e.checkRun(v, "exec")
 }
 
 // checkRun finds the task, and returns why the caller cannot start a process in it according to v.
-// See checkAlive for version and feature.
-func (e *execution) checkRun(v *store.View, version uint32, feature string) error {
+// See checkAlive for feature.
+func (e *execution) checkRun(v *store.View, feature string) error {
 	if err := e.locate(v); err != nil {
 		return err
 	}
 	if err := e.mayAct(v); err != nil {
 		return err
 	}
-	return e.checkAlive(version, feature)
+	return e.checkAlive(feature)
 }
 
 // mayAct returns a denial unless both the caller's grants and the task's zone allow exec.

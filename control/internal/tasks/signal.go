@@ -8,7 +8,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/store"
 	"warden/taskspec"
 )
@@ -39,8 +38,8 @@ func SignalTask(ctx context.Context, s *core.Call, r *api.SignalRequest) (*api.S
 // checkSignal finds the task, and returns why the caller cannot send it a signal according to v. A
 // zone that forbids exec allows signals, because an update of the service sends them too.
 func (t *target) checkSignal(v *store.View) error {
-	if v.ApplyVersion() < t.call.Rule.Since || t.call.Signal == nil {
-		return needs.Upgrade("", "signals become available when all managers are upgraded")
+	if t.call.Signal == nil {
+		return errNoRelay
 	}
 	if err := t.find(v); err != nil {
 		return err
@@ -48,5 +47,5 @@ func (t *target) checkSignal(v *store.View) error {
 	if err := t.call.AuthoriseExec(v, t.task); err != nil {
 		return err
 	}
-	return t.checkAlive(warden.RunVersion, "signals for tasks")
+	return t.checkAlive("signals for tasks")
 }

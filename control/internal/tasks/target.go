@@ -47,12 +47,15 @@ func (t *target) find(v *store.View) error {
 	return nil
 }
 
+// errNoRelay is the answer of a server whose configuration has no way to reach nodes.
+var errNoRelay = warden.Errorf(warden.CodeUnsupported, "", "this manager cannot ask nodes")
+
 // errNoNode is the answer for a task that is not placed.
 var errNoNode = warden.Hint(warden.Errorf(warden.CodeConflict, "", "the task has no node"), hintTasks)
 
-// checkAlive returns an error if the task has ended, if it has no node, or if its node is older
-// than the version that brought the feature.
-func (t *target) checkAlive(version uint32, feature string) error {
+// checkAlive returns an error if the task has ended, if it has no node, or if its node waits for
+// an upgrade. feature names the request in the refusal for a guarded zone.
+func (t *target) checkAlive(feature string) error {
 	if err := guarded.NotInGuarded(t.call.Seen(), "its nodes refuse "+feature, t.task.GetSpec().GetZone()); err != nil {
 		return warden.Hint(err, "let a signer run the command as a job, or log in to the node")
 	}
@@ -64,11 +67,8 @@ func (t *target) checkAlive(version uint32, feature string) error {
 		return warden.Hint(warden.Errorf(warden.CodeConflict, "", "the task has ended: its state is %s", state.Word()), hintTasks)
 	case t.node == nil:
 		return errNoNode
-	case t.node.GetDescription() != nil && t.node.GetDescription().GetApplyVersion() < version:
-		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the node's version of Warden has no %s", feature),
-			"upgrade the node, and then replace the task: `wardenctl service update --force "+t.task.GetServiceName()+"`")
 	}
-	return nil
+	return core.CheckUpgraded(t.node)
 }
 
 // admit checks the request against the newest state, and records it in the audit log. The record

@@ -103,7 +103,7 @@ const disorderMax = time.Second
 var errPast = errors.New("the log has passed the end of the period")
 
 // within makes the request, and passes on the lines from r.SinceNs to untilNs. If untilNs is 0,
-// there is no upper bound. Older nodes ignore r.SinceNs.
+// there is no upper bound. A node that waits for an upgrade may ignore r.SinceNs.
 func within(node nodeLog, r *api.LogsRequest, untilNs int64, each func(*api.LogChunk) error) error {
 	past := false
 	err := node(r, func(c *api.LogChunk) error {

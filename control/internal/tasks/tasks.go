@@ -18,9 +18,6 @@ import (
 func RemoveTask(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	op := "removing task " + warden.Clip(r.GetReference())
 	return s.RemoveFound(ctx, api.Kind_KIND_TASK, r.GetReference(), func(v *store.View) (string, error) {
-		if err := s.TooEarly(v, op, "older managers cannot remove tasks"); err != nil {
-			return "", err
-		}
 		id, err := v.Resolve(api.Kind_KIND_TASK, r.GetReference())
 		if err != nil {
 			return "", err

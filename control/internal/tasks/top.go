@@ -3,10 +3,8 @@ package tasks
 import (
 	"context"
 
-	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/policy"
 	"warden/store"
 )
@@ -31,8 +29,8 @@ func Top(s *core.Call, from core.ExecStream, asked *api.ExecStart) error {
 
 // checkTop finds the task, and returns why the caller cannot list its processes according to v.
 func (e *execution) checkTop(v *store.View) error {
-	if v.ApplyVersion() < e.call.Rule.Since || e.call.OpenExec == nil {
-		return needs.Upgrade("", "processes can be listed when all managers are upgraded")
+	if e.call.OpenExec == nil {
+		return errNoRelay
 	}
 	if err := e.locate(v); err != nil {
 		return err
@@ -46,10 +44,5 @@ func (e *execution) checkTop(v *store.View) error {
 			return err
 		}
 	}
-	err := e.checkAlive(warden.CopyVersion, "top")
-	if warden.CodeOf(err) == warden.CodeUnsupported {
-		// The daemon makes the list, so the task can stay.
-		return warden.Hint(err, "upgrade the node")
-	}
-	return err
+	return e.checkAlive("top")
 }

@@ -13,7 +13,6 @@ import (
 	"warden/backup/backupkey"
 	"warden/control/internal/core"
 	"warden/control/internal/lookup"
-	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/control/internal/volumes"
 	"warden/store"
@@ -85,9 +84,6 @@ func (j *job) backUp() error {
 // recordBackup sets the time of the volume's last backup. It takes a call of its own, because only
 // the client knows whether the archive has reached a disk.
 func (j *job) recordBackup(volume *api.Volume) error {
-	if j.Seen().ApplyVersion() < warden.ReplacedDataVersion {
-		return needs.Upgrade("", "older managers do not record the backups of volumes")
-	}
 	return core.Denied(j.Submit(j.ctx, store.NamedCommand("finish backup", j.Actor, holdStep(api.HoldVolume_BACKED_UP, volume, nil))))
 }
 
@@ -202,9 +198,7 @@ func (j *job) replace(v *store.View, node *api.Node, volume *api.Volume, swap fu
 		}
 		ops := h.steps(api.HoldVolume_FINISH)
 		ops[0].GetHoldVolume().Owner = owner
-		if j.Seen().ApplyVersion() >= warden.MakerLoginsVersion {
-			ops[0].GetHoldVolume().ArchivedNs = j.request.ArchivedNs
-		}
+		ops[0].GetHoldVolume().ArchivedNs = j.request.ArchivedNs
 		return h.finish(ops)
 	})
 	if err != nil {

@@ -24,7 +24,6 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/guarded"
 	"warden/control/internal/lookup"
-	"warden/control/internal/needs"
 	"warden/guard"
 	"warden/internal/placing/volumehint"
 	"warden/internal/placing/volumerule"
@@ -58,8 +57,8 @@ type job struct {
 // run calls work, and sends its messages to the operator.
 func run(ctx context.Context, s *core.Call, purpose string, r *api.VolumeTransferRequest, send func(*api.TransferOutput) error,
 	work func(*job) error) error {
-	if s.Seen().ApplyVersion() < s.Rule.Since || s.OpenTransfer == nil {
-		return needs.Upgrade("", "older managers cannot copy volumes")
+	if s.OpenTransfer == nil {
+		return warden.Errorf(warden.CodeUnsupported, "", "this manager cannot ask nodes")
 	}
 	done, room := s.Limits.Transfers.Try(s.Who(), 1)
 	if !room {
@@ -214,10 +213,8 @@ func (j *job) allow(v *store.View, node *api.Node) error {
 			"the cluster is held after a restore, so no task can be stopped or started"),
 			"an admin can end the hold with `wardenctl swarm resume`")
 	}
-	if d := node.GetDescription(); d != nil && d.ApplyVersion < warden.VolumeTransferVersion {
-		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "node %s has a version of Warden that cannot copy volumes",
-			node.Hostname),
-			"upgrade the node")
+	if err := core.CheckUpgraded(node); err != nil {
+		return err
 	}
 	var states []*api.NodeState
 	var err error

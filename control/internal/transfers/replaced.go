@@ -8,7 +8,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/guarded"
-	"warden/control/internal/needs"
 	"warden/control/internal/volumes"
 	"warden/internal/shellword"
 	"warden/store"
@@ -20,9 +19,6 @@ import (
 // replaced lists or deletes a volume's copies, or brings one back.
 func (j *job) replaced(from RestoreStream) error {
 	v, r := j.Seen(), j.request.Replaced
-	if v.ApplyVersion() < warden.ReplacedDataVersion {
-		return needs.Upgrade("", "older managers do not know replaced data")
-	}
 	if err := r.Check(); err != nil {
 		return err
 	}
@@ -32,9 +28,6 @@ func (j *job) replaced(from RestoreStream) error {
 	}
 	if r.Lists() {
 		return j.list(v, node, volume)
-	}
-	if !keepsReplaced(node) {
-		return warden.Errorf(warden.CodeUnsupported, "", "node %s has a version of Warden that keeps no replaced data", node.Hostname)
 	}
 	copies := field("replaced_at", r.Times()...)
 	ask := func() (*api.TransferOutput, error) {
@@ -103,21 +96,14 @@ func (j *job) checkNotMoved(v *store.View, node *api.Node, volume *api.Volume) e
 			"`; if the volume's new node is lost, add --for SERVICE instead")
 }
 
-func keepsReplaced(n *api.Node) bool {
-	return n.GetDescription().GetApplyVersion() >= warden.ReplacedDataVersion
-}
-
 // list says which volume the request names, and which copies its node keeps.
 func (j *job) list(v *store.View, node *api.Node, volume *api.Volume) error {
-	out := &api.TransferOutput{Receipt: &api.VolumeReceipt{Step: api.VolumeReceipt_LISTED, Blank: volume.Meta == nil}}
-	if keepsReplaced(node) {
-		call, err := j.open(node, &api.TransferStart{Volume: volume.Name, Replaced: j.request.Replaced})
-		if err != nil {
-			return err
-		}
-		call.Close()
-		out = receipt(call.Ready)
+	call, err := j.open(node, &api.TransferStart{Volume: volume.Name, Replaced: j.request.Replaced})
+	if err != nil {
+		return err
 	}
+	call.Close()
+	out := receipt(call.Ready)
 	// The restore itself reports a wrong --for.
 	if owner, _, _ := volumes.OwnerOfRestored(v, node, volume, j.request.Owner); owner != nil {
 		volume = api.Shallow(volume)

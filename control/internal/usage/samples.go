@@ -111,7 +111,7 @@ func troubleOf(err error, late bool) string {
 	case code == warden.CodeUnavailable:
 		return "the node has no session with a manager"
 	case code == warden.CodeUnsupported:
-		return "the node or its manager is too old to report usage"
+		return "the node waits for an upgrade"
 	case code == warden.CodeTooLarge:
 		return "the node's answer is impossible: it is too large"
 	}

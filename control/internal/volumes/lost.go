@@ -11,7 +11,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/internal/clients/finding"
 	"warden/internal/namelist"
@@ -23,9 +22,6 @@ import (
 func AcceptEmptyVolumes(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	op := "accepting empty volumes for service " + warden.Clip(r.Reference)
 	return s.Commit(ctx, func(v *store.View) (core.Change, error) {
-		if v.ApplyVersion() < s.Rule.Since {
-			return s.ChangeOf(r.Reference), needs.LostVolumes.Refusal(op)
-		}
 		c, now, err := s.ChangeOfService(v, op, r.Reference)
 		if err != nil {
 			return c, err
@@ -35,11 +31,9 @@ func AcceptEmptyVolumes(ctx context.Context, s *core.Call, r *api.ReferenceReque
 		}
 		decision := decideVolumes(c.ID, false)
 		all, added := acceptable(v, now)
-		if v.ApplyVersion() >= warden.DataElsewhereVersion {
-			decision.GetDecideVolumes().AcceptedEmpty = all
-			for _, source := range added {
-				c.Warnings = append(c.Warnings, "service "+c.Name+" goes on without the data that volume "+source+" has elsewhere")
-			}
+		decision.GetDecideVolumes().AcceptedEmpty = all
+		for _, source := range added {
+			c.Warnings = append(c.Warnings, "service "+c.Name+" goes on without the data that volume "+source+" has elsewhere")
 		}
 		if len(c.Warnings) == 0 && !now.VolumesHeld {
 			c.Already, c.Warnings = now.Meta, []string{"service " + c.Name + " has lost no volume, and waits for none"}
@@ -124,9 +118,7 @@ func Findings(v *store.View, states []*api.NodeState) finding.List {
 		}
 	}
 	found = found.First(report.ProblemsMax, moreLines)
-	if v.ApplyVersion() >= warden.DataElsewhereVersion { // Until then, nobody could accept a note.
-		found.Join(finding.VolumeElsewhere.Each(elsewhereNotes(v)))
-	}
+	found.Join(finding.VolumeElsewhere.Each(elsewhereNotes(v)))
 	return found
 }
 
@@ -247,7 +239,7 @@ func wantsClaim(v *store.View, s *api.Service, nodes []*api.Node) bool {
 // nodes that have its data may still join, or already claim that data.
 func HoldsRecreated(v *store.View, s *api.Service) bool {
 	zone := s.Spec.Task.Zone
-	return v.ApplyVersion() >= warden.LostVolumesVersion && s.Spec.Task.KeepsVolumes() &&
+	return s.Spec.Task.KeepsVolumes() &&
 		(!slices.ContainsFunc(v.Nodes(), func(n *api.Node) bool { return n.Zone == zone }) || wantsClaim(v, s, claimants(v)[zone]))
 }
 
@@ -267,9 +259,6 @@ func NewVolumeWarnings(v *store.View, serviceID string) []string {
 // claimedServices returns the services of a restored cluster that would create a volume, although a
 // node of their zone claims a volume of that name.
 func claimedServices(v *store.View) (services []*api.Service) {
-	if v.ApplyVersion() < warden.LostVolumesVersion {
-		return nil
-	}
 	nodes := claimants(v)
 	for _, s := range v.Services() {
 		if !s.VolumesHeld && wantsClaim(v, s, nodes[s.Spec.Task.Zone]) && lacksVolumes(v, s) {
@@ -343,8 +332,6 @@ func afterLoss(v *store.View, s *api.Service, losses []*api.LostVolume, wait boo
 	switch {
 	case s == nil, s.Spec.Mode.Global():
 		return ""
-	case v.ApplyVersion() < warden.LostVolumesVersion && !wait:
-		return ", and starts with an empty one: restore the data"
 	case wait || v.Zone(s.GetSpec().GetTask().GetZone()).GetWaitForLostVolumes():
 		return ", and waits" + waysBack(v, s, losses, nil, gone...)
 	}

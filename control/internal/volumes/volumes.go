@@ -16,7 +16,6 @@ import (
 	"warden/control/internal/fenced"
 	"warden/control/internal/guarded"
 	"warden/control/internal/lookup"
-	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/internal/namelist"
 	"warden/internal/placing/volumehint"
@@ -44,9 +43,6 @@ func CreateVolume(ctx context.Context, s *core.Call, r *api.CreateVolumeRequest)
 	}
 	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		c := core.Change{Kind: api.Kind_KIND_VOLUME, ID: r.Name, Action: op, Audited: s.Rule.Action, Name: r.Name, Create: true}
-		if err := s.TooEarly(v, op, "older managers do not know volumes"); err != nil {
-			return c, err
-		}
 		// The default is a manager, which runs no tasks of limited operators.
 		if r.Node == "" && s.Limited() {
 			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the node is missing"), "name the node that is to have it: --node NODE")
@@ -71,8 +67,6 @@ func CreateVolume(ctx context.Context, s *core.Call, r *api.CreateVolumeRequest)
 		case was.GetRemoving():
 			return c, warden.Hint(warden.Errorf(warden.CodeInUse, op, "node %s still has the last one, which is being removed", node.Hostname),
 				finishRemoval(was, node))
-		case r.Claimed && v.ApplyVersion() < warden.LostVolumesVersion:
-			return c, needs.LostVolumes.Refusal(op)
 		case was != nil:
 			c.Already = was.Meta
 		case v.Whole().Volume(node.Id, r.Name) != nil:
@@ -91,7 +85,7 @@ func CreateVolume(ctx context.Context, s *core.Call, r *api.CreateVolumeRequest)
 				node.Hostname, node.Availability.Word())}
 		}
 		next := &api.Volume{Id: c.ID, Name: r.Name, NodeId: node.Id, Labels: r.Labels,
-			NodeImplied: r.NodeImplied && v.ApplyVersion() >= warden.ComposeVersion}
+			NodeImplied: r.NodeImplied}
 		if r.Owner != "" {
 			if next, err = ownedBy(v, node, cmp.Or(was, next), r.Owner); err != nil {
 				return c, warden.Wrap(op, err)
@@ -103,10 +97,10 @@ func CreateVolume(ctx context.Context, s *core.Call, r *api.CreateVolumeRequest)
 				c.Audited, c.Create = "update volume", false
 			}
 			c.Warnings = append(c.Warnings, otherCopies(v, next)...)
-		} else if was == nil && v.ApplyVersion() >= warden.LostVolumesVersion && node.ClaimsVolume(r.Name) {
+		} else if was == nil && node.ClaimsVolume(r.Name) {
 			if err := needsOwner(v, node, r.Name); err != nil && r.Claimed {
 				return c, warden.Wrap(op, err)
-			} else if err != nil { // `volume create` must succeed as in earlier releases
+			} else if err != nil { // `volume create` succeeds all the same
 				c.Warnings = append(c.Warnings,
 					"node "+node.Hostname+" claims to have data for this volume, and any of several slots may get that data")
 			} else if !r.Claimed {
@@ -176,6 +170,9 @@ func RemoveVolume(ctx context.Context, s *core.Call, r *api.RemoveVolumeRequest)
 	if guarded.FirstGuarded(s.Seen(), node.Zone) != "" {
 		reply.Warnings = append(reply.Warnings,
 			fmt.Sprintf("node %s is guarded: only `wardenctl volume rm %s` on that node deletes the data", node.Hostname, name))
+	} else if node.NeedsUpgrade() {
+		reply.Warnings = append(reply.Warnings,
+			fmt.Sprintf("node %s waits for an upgrade, so the data of volume %s stays there", node.Hostname, name))
 	} else if away {
 		reply.Warnings = append(reply.Warnings,
 			fmt.Sprintf("node %s did not answer: if it still exists, the data of volume %s stays there", node.Hostname, name))
@@ -187,6 +184,10 @@ func RemoveVolume(ctx context.Context, s *core.Call, r *api.RemoveVolumeRequest)
 // anything now.
 func mayRemoveVolume(s *core.Call, v *store.View, op string, volume *api.Volume, node *api.Node, force bool) (away bool, err error) {
 	away = s.Cluster.NodeStates([]string{node.Id})[0].Liveness != api.Liveness_LIVENESS_READY
+	if err := core.CheckUpgraded(node); err != nil && !force {
+		return false, warden.Wrap(op, err)
+	}
+	away = away || node.NeedsUpgrade()
 	silent := warden.Errorf(warden.CodeInUse, op, "node %s, which has the data, does not answer", node.Hostname)
 	if away && !force && volumerule.Autolocks(v.Whole().Cluster(), node) {
 		return false, warden.Hint(silent, volumehint.Unlock)

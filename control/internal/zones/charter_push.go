@@ -11,7 +11,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/guard"
 	"warden/policy"
 	"warden/store"
@@ -49,9 +48,6 @@ func PushCharter(ctx context.Context, s *core.Call, r *api.PushCharterRequest) (
 		if err != nil {
 			return nil, err
 		}
-		if err := s.TooEarly(v, op, "older managers do not know guarded zones"); err != nil {
-			return nil, err
-		}
 		stored, err := s.Guards().Charter(v, r.Zone)
 		if err != nil {
 			return nil, err
@@ -61,31 +57,7 @@ func PushCharter(ctx context.Context, s *core.Call, r *api.PushCharterRequest) (
 			return stored.Progress(), warden.Wrap(op, err)
 		}
 		zone := p.zone()
-		if err := needs.SecretEnv.CheckIf(zone.TaskPolicy.GetSecretEnvForbidden(), op, v.ApplyVersion()); err != nil {
-			return nil, err
-		}
-		if err := needs.LogForward.CheckIf(zone.TaskPolicy.HasLogDestinations(), op, v.ApplyVersion()); err != nil {
-			return nil, err
-		}
-		if err := needs.LineFeeds.CheckIf(zone.TaskPolicy.UsesLineFeeds(), op, v.ApplyVersion()); err != nil {
-			return nil, err
-		}
-		if err := needs.HostMounts.CheckIf(zone.TaskPolicy.AllowsHostMounts(), op, v.ApplyVersion()); err != nil {
-			return nil, err
-		}
-		if err := needs.NetShares.CheckIf(len(zone.TaskPolicy.GetShareServers()) > 0, op, v.ApplyVersion()); err != nil {
-			return nil, err
-		}
-		if err := needs.Protected.CheckIf(len(zone.TaskPolicy.GetProtectedServices()) > 0, op, v.ApplyVersion()); err != nil {
-			return nil, err
-		}
-		if err := needs.Egress.CheckIf(zone.TaskPolicy.HasEgress(), op, v.ApplyVersion()); err != nil {
-			return nil, err
-		}
-		if err := needs.IPv6.CheckIf(zone.TaskPolicy.GetIpv6Allowed(), op, v.ApplyVersion()); err != nil {
-			return nil, err
-		}
-		if p.first != nil && v.ApplyVersion() >= warden.CharterPastVersion {
+		if p.first != nil {
 			zone.Guard.RemovedBeforeKey = core.Kept[keyEntries](s).removedBefore(p.v, stored, p.first)
 		}
 		ops := slices.Insert(p.ops, 0, store.Put(zone, zone.Meta.GetVersion()))

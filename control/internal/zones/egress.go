@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"warden"
 	"warden/api"
 	"warden/control/internal/core"
 	"warden/control/internal/report"
@@ -28,8 +27,7 @@ func egressWarnings(s *core.Call, v *store.View, now, next *api.Zone, r *api.Upd
 	})
 	return slices.Concat(warnings, escapes(v, next),
 		report.Line("these services have shares or log servers, which need entries too. A task stops if its share lacks one: ", callers, ""),
-		awayNodes(s, v, next),
-		report.Line("these nodes ignore the egress list, and get no new tasks until they are upgraded: ", olderNodes(v, next, warden.EgressVersion), ""))
+		awayNodes(s, v, next))
 }
 
 // awayNodes warns of the nodes that a change of their zone does not reach at once.
@@ -59,7 +57,7 @@ func EgressEscapes(v *store.View) (lines []string) {
 // escapes names the services whose tasks have started where the zone's list does not bind them. It
 // leaves out what an admin has allowed a protected service. It visits each task of the zone once.
 func escapes(v *store.View, z *api.Zone) []string {
-	var unfiltered, withEngine, onOlder, older []string
+	var unfiltered, withEngine []string
 	for _, n := range v.Nodes() {
 		if n.Zone != z.Name {
 			continue
@@ -72,8 +70,6 @@ func escapes(v *store.View, z *api.Zone) []string {
 				withEngine = append(withEngine, t.ServiceName)
 			case spec.SharesHostNetwork() || spec.UsesEngineBridge():
 				unfiltered = append(unfiltered, t.ServiceName)
-			case n.GetDescription().GetApplyVersion() < warden.EgressVersion:
-				onOlder, older = append(onOlder, t.ServiceName), append(older, n.Hostname)
 			}
 		}
 	}
@@ -83,6 +79,5 @@ func escapes(v *store.View, z *api.Zone) []string {
 		report.Line(before, distinct(unfiltered), ", which use the host network or the Docker Engine's bridge. "+
 			"Run `wardenctl service update --network-add bridge SERVICE`"),
 		report.Line(before, distinct(withEngine), ", which can start any container through the Docker Engine's socket. "+
-			"Take that mount out of the zone's rules and out of the service"),
-		report.Line(before, distinct(onOlder), " on the older node "+report.Some(distinct(older))+". Upgrade or drain that node"))
+			"Take that mount out of the zone's rules and out of the service"))
 }

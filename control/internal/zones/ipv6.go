@@ -3,14 +3,12 @@ package zones
 import (
 	"slices"
 
-	"warden"
 	"warden/api"
-	"warden/control/internal/report"
 	"warden/internal/clients/specrule"
 	"warden/store"
 )
 
-// ipv6Warnings says what a zone opens when it begins to allow IPv6, and which nodes are too old.
+// ipv6Warnings says what a zone opens when it begins to allow IPv6.
 func ipv6Warnings(v *store.View, now, next *api.Zone) []string {
 	if now.TaskPolicy.GetIpv6Allowed() || !next.TaskPolicy.GetIpv6Allowed() {
 		return nil
@@ -26,7 +24,5 @@ func ipv6Warnings(v *store.View, now, next *api.Zone) []string {
 			}
 		}
 	}
-	older := olderNodes(v, next, warden.IPv6Version)
-	return append(specrule.IPv6Openings(now.TaskPolicy, next.TaskPolicy, ports),
-		report.Line("these nodes and their tasks have no IPv6 until the nodes are upgraded: ", older, "")...)
+	return specrule.IPv6Openings(now.TaskPolicy, next.TaskPolicy, ports)
 }

@@ -7,7 +7,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/control/internal/report"
 	"warden/store"
 )
 
@@ -58,10 +57,6 @@ func protect(v *store.View, op, name string, now, next *api.Zone) (warnings []st
 	if !now.TaskPolicy.Protects(name) && hasTasks(v, name, next.Name) {
 		warnings = append(warnings, "the team's earlier commands and attached clients stay in the running tasks of service "+name+
 			"; replace those tasks with `wardenctl service update --force "+name+"`")
-	}
-	if len(next.TaskPolicy.Protected(name).Allowance()) > 0 {
-		warnings = append(warnings, report.Line("these nodes get no tasks of service "+name+" until they are upgraded: ",
-			olderNodes(v, next, warden.ProtectedVersion), "")...)
 	}
 	return warnings, nil
 }

@@ -5,7 +5,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/internal/clients/finding"
 	"warden/internal/state/quota"
@@ -13,12 +12,9 @@ import (
 )
 
 // ChangeQuotas returns the limits of a zone or the cluster after the change, which may be nil.
-func ChangeQuotas(op string, version uint32, limits map[string]int64, change *api.QuotaChange) (map[string]int64, error) {
+func ChangeQuotas(op string, limits map[string]int64, change *api.QuotaChange) (map[string]int64, error) {
 	if change == nil {
 		return limits, nil
-	}
-	if err := needs.Quotas.Check(op, version); err != nil {
-		return nil, err
 	}
 	next, err := quota.Changed(limits, change)
 	return next, warden.Wrap(op, err)

@@ -8,37 +8,36 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/control/internal/needs"
 )
 
 // This file turns a request into the zone's next record. It is pure.
 
 // normalized returns the settings of a zone as the store keeps them, without ID, name and guard.
-func normalized(op string, version uint32, asked *api.Zone, quotas *api.QuotaChange) (*api.Zone, error) {
+func normalized(op string, asked *api.Zone, quotas *api.QuotaChange) (*api.Zone, error) {
 	z := &api.Zone{HostNetworkForbidden: asked.HostNetworkForbidden, HostPorts: api.ChangeHostPorts(nil, nil, asked.HostPorts),
 		OfflineLimitNs: asked.OfflineLimitNs, WaitForLostVolumes: asked.WaitForLostVolumes, DeployOnManagers: asked.DeployOnManagers}
 	var errPolicy, errQuotas, errOwned error
 	z.TaskPolicy, errPolicy = asked.TaskPolicy.Normalized()
-	z.Quotas, errQuotas = ChangeQuotas(op, version, nil, quotas)
+	z.Quotas, errQuotas = ChangeQuotas(op, nil, quotas)
 	z.Owned, errOwned = z.Owned.Changed(nil, asked.Owned)
 	return z, cmp.Or(warden.Wrap(op, errPolicy), errQuotas, warden.Wrap(op, errOwned))
 }
 
 // replaced returns the zone with the settings of r.Replacement.
-func replaced(op string, version uint32, now *api.Zone, r *api.UpdateZoneRequest) (*api.Zone, error) {
+func replaced(op string, now *api.Zone, r *api.UpdateZoneRequest) (*api.Zone, error) {
 	if !proto.Equal(r, &api.UpdateZoneRequest{Reference: r.Reference, Version: r.Version, Replacement: r.Replacement}) {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "a request that replaces all settings cannot also change single ones")
 	}
-	z, err := normalized(op, version, r.Replacement, &api.QuotaChange{Set: r.Replacement.Quotas})
+	z, err := normalized(op, r.Replacement, &api.QuotaChange{Set: r.Replacement.Quotas})
 	kept := api.Clone(now)
 	z.Id, z.Meta, z.Name, z.Guard = kept.Id, kept.Meta, kept.Name, kept.Guard
-	return z, cmp.Or(needs.ClusterFile.Check(op, version), err)
+	return z, err
 }
 
 // changed returns the zone after the request.
-func changed(op string, version uint32, now *api.Zone, r *api.UpdateZoneRequest) (*api.Zone, error) {
+func changed(op string, now *api.Zone, r *api.UpdateZoneRequest) (*api.Zone, error) {
 	if r.Replacement != nil {
-		return replaced(op, version, now, r)
+		return replaced(op, now, r)
 	}
 	z := api.Clone(now)
 	z.HostNetworkForbidden = *cmp.Or(r.HostNetworkForbidden, &z.HostNetworkForbidden)
@@ -48,7 +47,7 @@ func changed(op string, version uint32, now *api.Zone, r *api.UpdateZoneRequest)
 	z.HostPorts = api.ChangeHostPorts(z.HostPorts, r.HostPortsRemove, r.HostPortsAdd)
 	var errPolicy, errQuotas, errOwned error
 	z.TaskPolicy, errPolicy = now.TaskPolicy.Changed(r)
-	z.Quotas, errQuotas = ChangeQuotas(op, version, z.Quotas, r.Quotas)
+	z.Quotas, errQuotas = ChangeQuotas(op, z.Quotas, r.Quotas)
 	z.Owned, errOwned = z.Owned.Changed(r.OwnedRemove, r.OwnedAdd)
 	return z, cmp.Or(warden.Wrap(op, errPolicy), errQuotas, warden.Wrap(op, errOwned))
 }

@@ -55,9 +55,6 @@ func socketChange(v *store.View, op string, now, next *api.Zone) (warnings []str
 	warn("the read-only API stops answering the running tasks of these services", cut)
 	warn("the zone allows the Docker Engine's own socket as a bind mount. "+
 		"Until --bind-mount-rm removes that path, these services keep the Docker Engine's own socket", keep)
-	if is.GetReadApi() && !was.GetReadApi() {
-		warn("these nodes get no tasks with the read-only API until they are upgraded", olderNodes(v, next, warden.ReadAPIVersion))
-	}
 	return warnings, nil
 }
 
@@ -153,14 +150,14 @@ func servicesWhere(v *store.View, meets func(*api.Service) bool) (names []string
 	return names
 }
 
-// olderNodes is lookup.OlderNodes for the nodes of a zone.
-func olderNodes(v *store.View, z *api.Zone, version uint32) []string {
-	return lookup.OlderNodes(v.Nodes(), version, func(n *api.Node) bool { return n.Zone == z.Name })
+// unenforced warns of the zone's nodes that wait for an upgrade.
+func unenforced(v *store.View, z *api.Zone) []string {
+	nodes := slices.DeleteFunc(slices.Clone(v.Nodes()), func(n *api.Node) bool { return n.Zone != z.Name })
+	return report.Line("these nodes may not enforce the zone's rules until they are upgraded: ", lookup.AwaitingUpgrade(nodes), "")
 }
 
 // setuidWarnings returns the warnings for a change of a zone's rule for set-uid programs. They name
-// the services whose running tasks keep the old rule, and the nodes that are too old to allow such
-// programs.
+// the services whose running tasks keep the old rule.
 func setuidWarnings(v *store.View, now, next *api.Zone) (warnings []string) {
 	allowed := next.GetTaskPolicy().GetSetuidAllowed()
 	if allowed == now.GetTaskPolicy().GetSetuidAllowed() {
@@ -173,12 +170,7 @@ func setuidWarnings(v *store.View, now, next *api.Zone) (warnings []string) {
 	})
 	warnings = report.Line("running tasks keep the former rule for set-uid programs until `wardenctl service update --force` replaces them: ",
 		services, "")
-	if !allowed {
-		return warnings
-	}
-	nodes := olderNodes(v, next, warden.PrivilegesVersion)
-	warnings = append(warnings, report.Line("set-uid programs do not work on these nodes until they are upgraded: ", nodes, "")...)
-	if next.GetTaskPolicy().Values().Strict {
+	if allowed && next.GetTaskPolicy().Values().Strict {
 		warnings = append(warnings, "the zone allows only strict confinement, with which set-uid programs never work")
 	}
 	return warnings

@@ -12,7 +12,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/needs"
 	"warden/control/internal/nodes"
 	"warden/control/internal/report"
 	"warden/internal/clients/specrule"
@@ -28,8 +27,7 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 	id := s.Request.NewID(s.ClusterID, api.Kind_KIND_ZONE)
 	refused := core.Change{Kind: api.Kind_KIND_ZONE, Action: op, Audited: s.Rule.Action, Name: r.Name}
 	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
-		version := v.ApplyVersion()
-		z, err := normalized(op, version, &api.Zone{HostNetworkForbidden: r.HostNetworkForbidden, HostPorts: r.HostPorts,
+		z, err := normalized(op, &api.Zone{HostNetworkForbidden: r.HostNetworkForbidden, HostPorts: r.HostPorts,
 			TaskPolicy: r.TaskPolicy, OfflineLimitNs: r.OfflineLimitNs, WaitForLostVolumes: r.WaitForLostVolumes,
 			Owned: r.Owned, DeployOnManagers: r.DeployOnManagers}, r.Quotas)
 		if err := cmp.Or(err, warden.Wrap(op, api.CheckOfflineLimit(r.OfflineLimitNs))); err != nil {
@@ -47,30 +45,7 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 		case len(v.Zones()) >= warden.ZonesMax:
 			return c, warden.Errorf(warden.CodeTooLarge, op, "a cluster has at most %d zones", warden.ZonesMax)
 		}
-		policy := z.TaskPolicy
-		return c, cmp.Or(
-			needs.Owned.CheckIf(z.Owned != nil, op, version),
-			needs.OnManagers.CheckIf(z.DeployOnManagers, op, version),
-			needs.Offline.CheckIf(z.OfflineLimitNs != 0, op, version),
-			needs.LostVolumes.CheckIf(z.WaitForLostVolumes, op, version),
-			needs.SecretEnv.CheckIf(policy.GetSecretEnvForbidden(), op, version),
-			needs.Exec.CheckIf(policy.GetExecForbidden(), op, version),
-			needs.Setuid.CheckIf(policy.GetSetuidAllowed(), op, version),
-			needs.HostMounts.CheckIf(policy.AllowsHostMounts(), op, version),
-			needs.LogForward.CheckIf(policy.HasLogDestinations(), op, version),
-			needs.LineFeeds.CheckIf(policy.UsesLineFeeds(), op, version),
-			needs.ReadAPI.CheckIf(policy.GetReadApi(), op, version),
-			needs.IdentityDNS.CheckIf(len(policy.GetIdentityDns()) > 0, op, version),
-			needs.Audiences.CheckIf(len(policy.GetAudiences()) > 0, op, version),
-			needs.NetShares.CheckIf(len(policy.GetShareServers()) > 0, op, version),
-			needs.Protected.CheckIf(len(policy.GetProtectedServices()) > 0, op, version),
-			needs.IPv6.CheckIf(policy.GetIpv6Allowed(), op, version),
-			warden.Wrap(op, specrule.CheckZoneIPv6(policy)),
-			needs.Egress.CheckIf(policy.HasEgress(), op, version),
-			needs.Containers.CheckIf(policy != nil, op, version),
-			needs.Networks.CheckIf(z.HostNetworkForbidden || len(z.HostPorts) > 0, op, version),
-			errProtection,
-		)
+		return c, cmp.Or(warden.Wrap(op, specrule.CheckZoneIPv6(z.TaskPolicy)), errProtection)
 	})
 }
 
@@ -81,9 +56,6 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		c := s.ChangeOf(r.Reference)
 		id, err := v.Resolve(api.Kind_KIND_ZONE, r.Reference)
-		if err == nil {
-			err = needs.Networks.Check(op, v.ApplyVersion())
-		}
 		if err != nil {
 			return c, err
 		}
@@ -93,35 +65,12 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 			c.Already = now.Meta
 			return c, err
 		}
-		version := v.ApplyVersion()
-		z, err := changed(op, version, now, r)
+		z, err := changed(op, now, r)
 		if err != nil {
 			return c, err
 		}
-		if err := cmp.Or(
-			needs.Containers.CheckIf(!proto.Equal(now.TaskPolicy, z.TaskPolicy), op, version),
-			needs.SecretEnv.CheckIf(r.GetSecretEnvForbidden(), op, version),
-			needs.Exec.CheckIf(r.GetExecForbidden(), op, version),
-			needs.Setuid.CheckIf(z.TaskPolicy.GetSetuidAllowed(), op, version),
-			needs.HostMounts.CheckIf(z.TaskPolicy.AllowsHostMounts(), op, version),
-			needs.LogForward.CheckIf(z.TaskPolicy.HasLogDestinations(), op, version),
-			needs.LineFeeds.CheckIf(z.TaskPolicy.UsesLineFeeds(), op, version),
-			needs.ReadAPI.CheckIf(r.GetReadApi(), op, version),
-			needs.IdentityDNS.CheckIf(len(r.IdentityDnsAdd) > 0, op, version),
-			needs.LostVolumes.CheckIf(z.WaitForLostVolumes, op, version),
-			needs.Audiences.CheckIf(len(r.AudiencesAdd) > 0, op, version),
-			needs.NetShares.CheckIf(len(r.ShareServersAdd) > 0, op, version),
-			needs.IPv6.CheckIf(z.TaskPolicy.GetIpv6Allowed(), op, version),
-			warden.Wrap(op, specrule.CheckZoneIPv6(z.TaskPolicy)),
-			needs.Egress.CheckIf(z.TaskPolicy.HasEgress(), op, version),
-			warden.Wrap(op, z.CheckAudiences()),
-			needs.Offline.CheckIf(now.OfflineLimitNs != z.OfflineLimitNs, op, version),
-			warden.Wrap(op, api.CheckOfflineLimit(z.OfflineLimitNs)),
-			needs.Owned.CheckIf(z.Owned != nil, op, version),
-			needs.Protected.CheckIf(r.Protect != nil, op, version),
-			needs.OnManagers.CheckIf(z.DeployOnManagers, op, version),
-		); err != nil {
-			return c, err
+		if err := cmp.Or(specrule.CheckZoneIPv6(z.TaskPolicy), z.CheckAudiences(), api.CheckOfflineLimit(z.OfflineLimitNs)); err != nil {
+			return c, warden.Wrap(op, err)
 		}
 		protection, err := protectionChange(v, op, r, now, z)
 		if err != nil {
@@ -141,11 +90,7 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 		c.Warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets, ownedWarnings(v, z.Name, asked.OwnedAdd),
 			protection, identityDNSWarnings(v, now, z, asked.IdentityDnsRemove), audienceWarnings(v, now, z, asked.AudiencesRemove),
 			QuotaWarnings(v, v.Cluster(), z), egressWarnings(s, v, now, z, asked), ipv6Warnings(v, now, z), deployWarnings(now, z),
-			sharedNames(v, now, z))
-		if z.OfflineLimitNs != now.OfflineLimitNs && z.OfflineLimitNs != 0 {
-			c.Warnings = append(c.Warnings,
-				report.Line("these nodes ignore the offline limit until they are upgraded: ", olderNodes(v, z, warden.OfflineVersion), "")...)
-		}
+			sharedNames(v, now, z), unenforced(v, z))
 		c.Ops = []*api.Operation{store.Put(z, now.Meta.Version)}
 		return c, nil
 	})

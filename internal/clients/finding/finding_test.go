@@ -46,11 +46,10 @@ func TestAFloodHidesNoOtherKind(t *testing.T) {
 }
 
 func TestProblemsOfOtherReleasesStayProblems(t *testing.T) {
-	for _, status := range []*api.StatusReply{{Unwell: []string{"old"}}, {Findings: finding.List{{Code: "new", Severity: finding.Problem}}}} {
-		want := finding.Series{Code: "other", Level: finding.Problem, Alert: finding.GeneralAlert, Count: 1}
-		if got := finding.Of(status).Series(); len(got) != 1 || *got[0] != want {
-			t.Errorf("Series(%v) = %v, want %v", status, got, want)
-		}
+	status := &api.StatusReply{Findings: finding.List{{Code: "new", Severity: finding.Problem}}}
+	want := finding.Series{Code: "other", Level: finding.Problem, Alert: finding.GeneralAlert, Count: 1}
+	if got := finding.Of(status).Series(); len(got) != 1 || *got[0] != want {
+		t.Errorf("Series(%v) = %v, want %v", status, got, want)
 	}
 }
 

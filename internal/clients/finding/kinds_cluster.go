@@ -80,6 +80,11 @@ var (
 	Upgrading = declare(Note, "upgrading", Kind{Alert: "WardenVersionsDiffer",
 		Text:   "an upgrade is under way: new features become available when all managers are upgraded; not upgraded yet: $Hosts",
 		Manual: "operate/upgrading.md#steps"})
+	ChangesPaused = declare(Problem, "changes-paused", Kind{
+		Text:     "$Text",
+		Means:    "The cluster comes from a release before the last one, so it accepts no change until the named managers are upgraded.",
+		Remedies: []Remedy{seeNodes},
+		Manual:   "operate/upgrading.md"})
 	Held = declare(Problem, "held", Kind{
 		Text:  "$Text",
 		Means: "The cluster is held after a restore, so no task starts, stops or changes.",

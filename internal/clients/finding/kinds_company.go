@@ -32,8 +32,4 @@ var (
 			asAdmin("Unless a new CA is installed, request one", "wardenctl identity company csr"),
 			asAdmin("Install the new CA without an overlap", "wardenctl identity company install $File")},
 		Manual: "secure/company-ca.md#renew-the-ca"})
-	CompanyOldNodes = declare(Warning, "company-ca-old-nodes", Kind{
-		Text:     "tasks of $Services get no company certificate until these nodes are upgraded: $Hosts",
-		Remedies: []Remedy{seeNodes},
-		Manual:   "secure/company-ca.md#use-it-in-a-service"})
 )

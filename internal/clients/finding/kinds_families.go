@@ -26,7 +26,7 @@ var (
 		Manual: "reference/networks.md#ipv6"})
 	AddressesUnknown = declare(Note, "node-addresses-unknown", Kind{Hidden: true,
 		Text: "tasks of zone $Zone may be able to call the programs of $Hosts over IPv6, " +
-			"because a node of an older release or without root reports no IPv6 addresses",
+			"because a node without root reports no IPv6 addresses",
 		Remedies: []Remedy{inLine(asAdmin("If such a host has an IPv6 address, keep tasks from it",
 			"wardenctl node update --address-add $Address $Node"))},
 		Manual: "reference/networks.md#ipv6"})

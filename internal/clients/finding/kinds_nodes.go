@@ -9,6 +9,12 @@ var (
 		Means:    "Some workers are down, or have not reported to the leader yet.",
 		Remedies: []Remedy{seeNodes, AskDaemon, RemoveWorker},
 		Manual:   "start/troubleshooting.md#a-node-is-down"})
+	WorkersTooOld = declare(Problem, "workers-too-old", Kind{Step: 11,
+		Text: "these workers wait for an upgrade: $Hosts. " +
+			"They keep their tasks, get no new ones, and may not enforce newer rules of their zones",
+		Advice:   "Upgrade Warden on each of them",
+		Remedies: []Remedy{seeNodes},
+		Manual:   "operate/upgrading.md"})
 	NodeReplaced = declare(Warning, "node-replaced", Kind{
 		Text:  "$Host ($Node): this node is silent, and node $New has joined with the same $Shared",
 		Means: "A worker is down, and a later node has its name.",

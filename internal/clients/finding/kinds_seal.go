@@ -15,7 +15,7 @@ var (
 	KeyWasClear = declare(Warning, "seal-key-was-clear", Kind{
 		Text: "the keys of these nodes were stored in clear before they were sealed, and have not been replaced yet: $Hosts",
 		Means: "An earlier copy of a sealed worker's disk has a key that still works. " +
-			"A manager replaces the key when the worker connects, unless that manager is of an older release.",
+			"A manager replaces the key when the worker connects.",
 		Remedies: []Remedy{seeNodes},
 		Manual:   sealManual})
 	ZoneKeyWasClear = declare(Warning, "seal-zone-key-was-clear", Kind{

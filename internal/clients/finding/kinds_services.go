@@ -208,10 +208,6 @@ var (
 		Text:     "logs do not reach $Destination: $Why. These nodes keep the unsent lines: $Hosts",
 		Remedies: []Remedy{see("Start the receiver, or check its address in the zone's rules", "wardenctl zone inspect $Zone")},
 		Manual:   "operate/logs.md#if-logs-do-not-arrive"})
-	LogsOldNodes = declare(Problem, "logs-old-nodes", Kind{Step: 8,
-		Text:     "these nodes do not forward the logs of their zone until they are upgraded: $Hosts",
-		Remedies: []Remedy{seeNodes},
-		Manual:   "operate/upgrading.md#old-and-new-versions-together"})
 	LogsForbidden = declare(Problem, "logs-forbidden", Kind{Step: 8,
 		Text: "the logs of these services are not forwarded, because their zone does not allow the destination: $Services",
 		Remedies: []Remedy{

@@ -11,14 +11,8 @@ import (
 // A List holds findings in the order in which they are shown.
 type List []*api.Finding
 
-// Of returns the findings of a status, which may be nil. The lines of an older manager get the
-// kinds Other and OtherNote.
-func Of(status *api.StatusReply) List {
-	if len(status.GetFindings()) > 0 {
-		return status.Findings
-	}
-	return slices.Concat(Other.Each(status.GetUnwell()), OtherNote.Each(status.GetNotes()))
-}
+// Of returns the findings of a status, which may be nil.
+func Of(status *api.StatusReply) List { return status.GetFindings() }
 
 // Each returns a finding for each text. It serves the kinds whose texts are also the warnings of
 // commands.

@@ -1,0 +1,52 @@
+package core
+
+import (
+	"warden"
+	"warden/api"
+	"warden/internal/releases"
+	"warden/store"
+)
+
+// RulesOf returns the apply version by which a change is judged. A cluster below
+// warden.OldestVersion accepts no change, and the store's refusal says why.
+func RulesOf(v *store.View) uint32 { return max(v.ApplyVersion(), warden.OldestVersion) }
+
+// ManagersTooOld refuses something that managers of the last release do not support. The code is
+// CodeUnsupported.
+func ManagersTooOld(op, format string, args ...any) error {
+	return warden.Hint(warden.Errorf(warden.CodeUnsupported, op, format, args...),
+		"upgrade all managers first: `wardenctl status` names the others")
+}
+
+// CheckUpgraded refuses to ask anything of a node that waits for its upgrade. n may be nil. Errors:
+// CodeUnsupported.
+func CheckUpgraded(n *api.Node) error {
+	if !n.NeedsUpgrade() {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "node %s runs release %s, which is too old for this cluster",
+		n.Hostname, ReleaseOf(n)), "upgrade Warden on that node to release "+releases.Number)
+}
+
+// ReleaseOf returns the number of the release that the node's daemon has reported.
+func ReleaseOf(n *api.Node) string { return releases.Of(n.GetDescription().GetApplyVersion()) }
+
+// withUpgrades is a Cluster whose node states also say which nodes wait for an upgrade. The message
+// has no entry in NodeState.Causes, because the status has one finding for all these nodes.
+type withUpgrades struct {
+	Cluster
+	store *store.Store
+}
+
+func (c withUpgrades) NodeStates(ids []string) []*api.NodeState {
+	v, states := c.store.View(), c.Cluster.NodeStates(ids)
+	for _, state := range states {
+		if n := v.Node(state.GetNodeId()); n.NeedsUpgrade() {
+			if state.Message != "" {
+				state.Message += "; "
+			}
+			state.Message += "waits for an upgrade from release " + ReleaseOf(n) + ", and gets no new tasks"
+		}
+	}
+	return states
+}
