@@ -12,7 +12,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -50,8 +49,8 @@ type Host struct {
 	// Named returns the executor's name for an image of Images. It is nil if the names are the
 	// same.
 	Named func(t *testing.T, image string) string
-	// Only limits the suite to the cases whose names match. If it is nil, all cases run.
-	Only *regexp.Regexp
+	// Only limits the suite to the cases with these names. If it is nil, all cases run.
+	Only []string
 }
 
 // Run runs the cases of the suite in parallel. open returns an executor with its own state, which
@@ -93,8 +92,13 @@ type testCase struct {
 
 // runCases runs the cases in parallel, each with an executor of its own.
 func runCases(t *testing.T, open func(t *testing.T) executor.Executor, h Host, cases []testCase) {
+	for _, name := range h.Only {
+		if !slices.ContainsFunc(cases, func(c testCase) bool { return c.name == name }) {
+			t.Errorf("the suite has no case %s", name)
+		}
+	}
 	for _, c := range cases {
-		if h.Only != nil && !h.Only.MatchString(c.name) {
+		if h.Only != nil && !slices.Contains(h.Only, c.name) {
 			continue
 		}
 		t.Run(c.name, func(t *testing.T) {

@@ -1,7 +1,6 @@
 package docker_test
 
 import (
-	"regexp"
 	"strings"
 	"testing"
 
@@ -24,7 +23,7 @@ func TestOldestEngine(t *testing.T) {
 		t.Parallel()
 		l := engineLab(t)
 		h := l.conforms(t)
-		h.Only = regexp.MustCompile(`^(Logs|LogsExact|LogsSlowSubscriber|Isolation|NetworkOwn)$`)
+		h.Only = []string{"Logs", "LogsExact", "LogsSlowSubscriber", "Isolation", "NetworkOwn"}
 		conformance.Run(t, func(t *testing.T) executor.Executor { return l.executor(t, tasksDir(t)) }, h)
 	})
 }

@@ -72,8 +72,7 @@ func imageHost() conformance.Host {
 	return h
 }
 
-// TestConformanceImages checks that a task with a real image and strict confinement gets the same
-// guarantees as a task with the image "host".
+// TestConformanceImages runs the whole conformance suite, with a real image and strict confinement.
 func TestConformanceImages(t *testing.T) {
 	t.Parallel()
 	conformance.Run(t, func(t *testing.T) executor.Executor {

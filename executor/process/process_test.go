@@ -67,9 +67,8 @@ func open(t *testing.T, dir string, options ...process.Option) opened {
 // preferred because, with the race detector, the test binary needs many times more CPU to start and
 // a second to exit.
 //
-// TestConformance already runs every case with the test binary. Other passes over the suite
-// therefore name only the cases in which a supervisor or an init runs different code than in
-// TestConformance.
+// TestConformance already runs the life of a task with the test binary. Other passes over the suite
+// therefore name only the cases in which a supervisor or an init runs further code.
 func helperFor(t *testing.T, raced ...string) string {
 	t.Helper()
 	if slices.Contains(raced, path.Base(t.Name())) {
@@ -128,15 +127,30 @@ func host(ids bool) conformance.Host {
 	return h
 }
 
+// TestConformance runs the cases in which the goroutines of a supervisor meet, with a supervisor
+// that the race detector sees. TestConformanceImages runs the whole suite.
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	conformance.Run(t, func(t *testing.T) executor.Executor { return open(t, filepath.Join(t.TempDir(), "tasks")) }, host(true))
+	h := host(true)
+	h.Only = []string{
+		"Wait", "Stop", "StopKillsAll", "StopSooner", "OwnGrace", "Reaps", "Remove",
+		"Logs", "LogsFollow", "LogLimits", "LogsSlowSubscriber",
+		"Health", "HealthLeavesNothing", "HealthAdopt", "Refresh", "Reload", "Reads",
+	}
+	conformance.Run(t, func(t *testing.T) executor.Executor { return open(t, filepath.Join(t.TempDir(), "tasks")) }, h)
 }
 
-// TestConformanceOldKernel runs the conformance suite as if the kernel had neither user namespaces
-// nor detached mounts.
+// TestConformanceOldKernel runs the cases that differ on a kernel with neither user namespaces nor
+// detached mounts. Such a kernel refuses all mounts, which the case Volumes checks.
 func TestConformanceOldKernel(t *testing.T) {
 	t.Parallel()
+	h := host(false)
+	h.Only = []string{
+		"Exit", "Environment", "StopKillsAll", "LogsByPath", "Health", "Adopt", "Remove", "Usage",
+		"Secrets", "SecretsNowhereElse", "SecretsOfOthers", "SecretPaths", "SecretPathsRefused", "Configs", "Refresh",
+		"IdentityRefusals", "SecretEnvRefusals", "NextRefusals", "Volumes",
+		"Isolation", "SystemCalls", "LimitsVisible", "NetworkHost", "NetworkNone", "NetworkOwn",
+	}
 	conformance.Run(t, func(t *testing.T) executor.Executor {
 		helper := helperFor(t, "Secrets", "Configs", "Refresh", "Health", "Isolation", "NetworkOwn")
 		e := openWith(t, helper, filepath.Join(t.TempDir(), "tasks"), process.WithoutUserNamespaces, process.WithBindMounts)
@@ -144,7 +158,7 @@ func TestConformanceOldKernel(t *testing.T) {
 			t.Errorf("SecretMounts() = %q, want bind", e.SecretMounts())
 		}
 		return e
-	}, host(false))
+	}, h)
 }
 
 // daemon reads a secret from standard input and starts a task that runs script with that secret. It

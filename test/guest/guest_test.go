@@ -139,11 +139,9 @@ func withImages(t *testing.T, dir string, job guest.Job) guest.Job {
 }
 
 // elsewhere are the tests that say nothing new here. Conformance is tried with the program that
-// releases have, and what draws ids or splits lines is slow on any kernel of this kind. Programs of
-// the host have no volumes with owners, and with the means of an old kernel they have no mounts.
-// The larger images find no room in a guest.
-const elsewhere = `^TestConformance$|^TestClaimIDs$|^TestCopySplits$|^TestConformance(Helper|OldKernel)$/^VolumeOwners$|` +
-	`^TestConformanceOldKernel$/^(Volumes|VolumeFill|BindMounts|Tmpfs|Identity|IdentityRenewals|Usage)$|` +
+// releases have, and what draws ids or splits lines is slow on any kernel of this kind. With the
+// means of an old kernel, tasks have no mounts. The larger images find no room in a guest.
+const elsewhere = `^TestConformance$|^TestClaimIDs$|^TestCopySplits$|^TestConformanceOldKernel$/^(Volumes|Usage)$|` +
 	`^TestPrograms$/^(postgres|mariadb|rabbitmq)$`
 
 // TestAll runs the tests of the process executor on cgroup v2, with systemd and without: `make
