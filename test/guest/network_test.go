@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os/exec"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -16,8 +17,8 @@ import (
 )
 
 // On a host with systemd, tasks stay connected while the unit is restarted or stopped, and while
-// the package of 0.4 is upgraded. `warden disconnect` or the package's removal cleans the host's
-// network up. A host that cannot connect tasks gives the reason.
+// the package of the last release is upgraded. `warden disconnect` or the package's removal cleans
+// the host's network up. A host that cannot connect tasks gives the reason.
 func TestNetworks(t *testing.T) {
 	testcluster.Root(t)
 	dir := t.TempDir()
@@ -81,6 +82,9 @@ func ours(t *testing.T) string {
 	return command(t, "sh", "-c", `ip -brief link | grep ^wd; nft list tables | grep warden; ip rule | grep 'proto 119'; pgrep -af 'internal-(network|tunnel)'; true`)
 }
 
+// releasedNetwork matches the network process of a release, whose version is its commit.
+var releasedNetwork = regexp.MustCompile(`internal-network [0-9a-f]{7}`)
+
 // TestConnected is the life of a host's network, from the package to its removal.
 func TestConnected(t *testing.T) {
 	inGuest(t)
@@ -100,7 +104,7 @@ func TestConnected(t *testing.T) {
 	awaitDaemon(t)
 	awaitOutput(t, "", "status")
 	testcluster.Await(t, time.Minute, func() error {
-		if got := ours(t); !strings.Contains(got, "internal-network test") || strings.Contains(got, "internal-network caa155bd") {
+		if got := ours(t); !strings.Contains(got, "internal-network test") || releasedNetwork.MatchString(got) {
 			return fmt.Errorf("after the upgrade, these are there:\n%s", got)
 		}
 		return nil
