@@ -75,7 +75,7 @@ TEST_CLOCK := WARDEN_TEST_CLOCK
 bin/test/warden: FORCE
 	@mkdir -p $(TEST_BIN)/.helper
 	$(call HELPER,wardentest,$(TEST_BIN)/.helper)
-	$(GO) run ./test/bed/clock $(TEST_BIN)/.helper/overlay.json
+	CGO_ENABLED=0 $(GO) run ./test/bed/clock $(TEST_BIN)/.helper/overlay.json
 	CGO_ENABLED=0 $(GO) build -overlay $(TEST_BIN)/.helper/overlay.json -tags wardentest -ldflags '-s -w -X main.version=$(TEST_VERSION)' -o $(TEST_BIN)/ ./cmd/...
 	@grep -q $(TEST_CLOCK) $(TEST_BIN)/warden && grep -q $(TEST_CLOCK) $(TEST_BIN)/wardenctl || { echo 'bin/test/warden: its clock cannot be skewed'; exit 1; }
 .PHONY: FORCE
@@ -105,6 +105,14 @@ needs-test: needs-base ;
 
 setup: firewalls needrestart ## installs the programs of all tiers
 	@test/install.sh engine programs stories kernels
+
+# This target installs only what `make test-turn` needs. In the list of tests, the third word of a
+# line is the package, and the fifth is the turn.
+setup-turn: bin/tools/testreport firewalls needrestart
+	@bin/tools/testreport -n -tiers $(ALL_TIERS) -turn $(TURN) >bin/turn.txt
+	@WARDEN_TURNS=$$(cut -d' ' -f5 bin/turn.txt | sort -u) test/install.sh engine programs stories kernels
+	@$(MAKE) --no-print-directory setup-engine $$(grep -q ' test/vm ' bin/turn.txt && echo setup-vm)
+.PHONY: setup-turn
 
 firewalls: needs-base
 	@test/e2e/firewalls.sh bin/firewalls
@@ -161,14 +169,20 @@ RACE_OPTIONS := atexit_sleep_ms=0,clear_shadow_mmap_threshold=1073741824
 REPORT = $(SEEDS) GORACE=$(RACE_OPTIONS) WARDEN_TEST_BIN=$(CURDIR)/bin/test bin/tools/testreport
 CHECK  = -check '$(MAKE) --no-print-directory check'
 
-# test/tiers.txt says which tests each tier has, and how they run.
+# test/tiers.txt says which tests each tier and each turn has, and how they run.
+ALL_TIERS := base,engine,programs,stories,kernels
+TURN ?= commit
+# CI sets PASSED to a file. `make test` lists the tests that passed there, and `make test-turn` does
+# not repeat them.
+PASSED :=
+
 # `make test` compiles nothing that `make build` has compiled.
-test: build bin/tools/testreport ## the quick tests, in five to six minutes; installs nothing, and needs no root
-	@$(SEEDS) WARDEN_TEST_BIN= WARDEN_TEST_RELEASE=$(CURDIR)/bin bin/tools/testreport -tiers quick $(GOTEST)
+test: build bin/tools/testreport ## the quick tests, in about five minutes; installs nothing, and needs no root
+	@$(SEEDS) WARDEN_TEST_BIN= WARDEN_TEST_RELEASE=$(CURDIR)/bin bin/tools/testreport -tiers quick -passed '$(PASSED)' $(GOTEST)
 	@echo '`make test-all` runs all tests, the race detector and `make check`.'
 
 TESTING := needs-base bin/tools/testreport bin/test/warden
-test-base: $(TESTING) ## all unit tests under the race detector, and a core of the stories
+test-base: $(TESTING) ## all unit tests, the race detector, and a core of the stories
 	@$(REPORT) -tiers base $(GOTEST)
 test-engine: $(TESTING) needs-engine setup-engine ## the Docker executor, and Docker's clients
 	@$(REPORT) -tiers engine $(GOTEST)
@@ -178,10 +192,17 @@ test-stories: $(TESTING) needs-stories firewalls ## clusters under faults, attac
 	@$(REPORT) -tiers stories $(GOTEST)
 test-kernels: $(TESTING) needs-kernels setup-vm needrestart ## guests with other kernels and with systemd
 	@$(REPORT) -tiers kernels $(GOTEST)
-test-all: $(TESTING) setup setup-engine setup-vm ## check and all tiers, side by side
-	@$(REPORT) -tiers base,engine,programs,stories,kernels $(CHECK) $(GOTEST)
+test-all: $(TESTING) setup setup-engine setup-vm ## check and all tiers with all turns, side by side
+	@$(REPORT) -tiers $(ALL_TIERS) $(CHECK) $(GOTEST)
+test-turn: $(TESTING) setup-turn ## the same with one turn, as in CI; TURN is 1, 2, 3, all or commit
+	@$(REPORT) -tiers $(ALL_TIERS) -turn $(TURN) -passed '$(PASSED)' $(CHECK) $(GOTEST)
 test-rest: test-all ## what `make test` leaves out; the same as test-all
-.PHONY: test-base test-engine test-programs test-stories test-kernels test-rest test-all
+.PHONY: test-base test-engine test-programs test-stories test-kernels test-rest test-all test-turn
+
+budgets: bin/durations/quick.cpu.txt bin/durations/$(ALL_TIERS).cpu.txt ## rewrites test/budgets.txt from the last run of CI
+	{ grep '^#' test/budgets.txt; grep -hv -e ' all test programs' -e ' the rest of the machine' $^ | LC_ALL=C sort -bk2; } >bin/budgets.txt
+	mv bin/budgets.txt test/budgets.txt
+.PHONY: budgets
 
 # These packages run real tasks, devices or daemons in most of their tests.
 HEAVY := test/% executor/docker executor/process network/tunnel network/plane network/rules
@@ -218,16 +239,15 @@ compat: bin/tools/compat tools/compat/released/$(LAST_RELEASE).txt ## compares c
 	bin/tools/compat $(LAST_RELEASE)
 .PHONY: compat
 
-# The tiers upgrade clusters of the last two releases. `make upgrades` adds the earlier ones.
-LAST_RELEASES := $(shell printf '%s\n' $(RELEASES) | tail -n 2)
+# The tiers run daemons of the last release only. `make upgrades` adds the earlier ones.
 # Tests run a release only briefly, so these targets compile its own packages without optimisation.
-# Benchmarks refuse such a build.
-releases last-releases: GOFLAGS += '-gcflags=warden/...=-N -l -dwarf=false'
+# Benchmarks refuse such a build. Its libraries keep their flags, and come from the build cache.
+releases last-release: GOFLAGS += '-gcflags=warden/...=-N -l -dwarf=false'
 releases: $(RELEASES:%=bin/released/%/warden) ## the test builds of all releases, so that no test waits for one
-last-releases: $(LAST_RELEASES:%=bin/released/%/warden)
+last-release: bin/released/$(LAST_RELEASE)/warden
 upgrades: $(TESTING) setup setup-engine releases ## the rolling upgrades from all releases
 	@WARDEN_UPGRADE_ALL=1 $(REPORT) $(GOTEST) ./test/upgrade -run .
-.PHONY: releases last-releases upgrades
+.PHONY: releases last-release upgrades
 
 bin/tools/comments bin/tools/compat bin/tools/testreport bin/tools/typecheck: FORCE
 	cd tools && $(GO) build -o ../bin/tools/ ./$(@F)

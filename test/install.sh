@@ -3,9 +3,11 @@
 #
 # Installs the missing programs that test/needs.txt lists for WHO, which is a tier or "demo". If it
 # cannot install a program, it says so and goes on, because the tests that need it skip themselves.
+# If WARDEN_TURNS is set, it lists the turns whose programs are wanted.
 set -euo pipefail
 PATH=$PATH:/usr/sbin:/sbin
 updated=''
+turns=${WARDEN_TURNS-turn1 turn2 turn3}
 
 install() {
   [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null || return
@@ -20,6 +22,7 @@ install() {
 missing() {
   while read -r program users packages; do
     case $program in '' | '#'*) continue ;; /*) [ ! -e "$program" ] || continue ;; esac
+    if [[ $users =~ turn[0-9] && $turns != *"${BASH_REMATCH[0]}"* ]]; then continue; fi
     for who in "$@"; do
       [[ ,$users, == *,$who,* ]] || continue
       command -v "$program" >/dev/null || echo "$program $packages"

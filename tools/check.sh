@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks the format, runs vet and staticcheck on every module, and compares generated files with
+# Checks the format, runs vet and staticcheck, and compares generated files with
 # their definitions. `make check` builds what this script needs, and runs it in the root of the
 # tree.
 set -euo pipefail
@@ -15,9 +15,12 @@ unformatted=$(git ls-files -z '*.go' | xargs -0 gofmt -l)
 [ -z "$unformatted" ] || fail "run make format for: $unformatted"
 "$tools/comments"
 
-for module in . tools tools/release test/bench/peers; do
+for module in . tools tools/release; do
   $go -C "$module" vet ./...
 done
+# To vet test/bench/peers, Go must compile SwarmKit, so that module is vetted with its tests. A
+# change that breaks its build still shows here.
+(cd test/bench/peers && "$tools/typecheck" . linux/amd64 && $go vet ./probe)
 # The files of the test build are passed by name, because `vet -tags` would recompile the tree.
 tagged=$(git grep -l '^//go:build.* wardentest' '*.go' | xargs dirname | sort -u)
 for dir in $tagged; do

@@ -20,10 +20,10 @@ echo "a test in $PWD called ${0##*/}, which test/needs.txt does not give to its 
 exit 127
 `
 
-// hide fills the new folder dir with a stand-in for each program that the chosen tiers do not
-// install, according to the text of test/needs.txt. With dir first in PATH, a tier fails on a
-// machine that has all programs, just as it would on a new machine.
-func hide(dir, needs string, chosen []string) error {
+// hide fills the new folder dir with a stand-in for each program that the chosen tiers and turns
+// do not install, according to the text of test/needs.txt. With dir first in PATH, a tier fails on
+// a machine that has all programs, just as it would on a new machine.
+func hide(dir, needs string, chosenTiers, chosenTurns []string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
@@ -31,9 +31,10 @@ func hide(dir, needs string, chosen []string) error {
 		if len(words) < 3 {
 			return fmt.Errorf("line %d: want a program, those who need it, and packages", line)
 		}
-		isNeeded := slices.ContainsFunc(strings.Split(words[1], ","), func(tier string) bool {
-			return tier == firstTier || slices.Contains(chosen, tier)
-		})
+		users := strings.Split(words[1], ",")
+		tierNeedsIt := slices.Contains(users, firstTier) || overlap(users, chosenTiers)
+		turnNeedsIt := !overlap(users, turns) || overlap(users, chosenTurns)
+		isNeeded := tierNeedsIt && turnNeedsIt
 		if !isNeeded && !filepath.IsAbs(words[0]) {
 			if err := os.WriteFile(filepath.Join(dir, words[0]), []byte(standIn), 0o755); err != nil {
 				return err
@@ -43,12 +44,16 @@ func hide(dir, needs string, chosen []string) error {
 	return nil
 }
 
+func overlap(a, b []string) bool {
+	return slices.ContainsFunc(a, func(name string) bool { return slices.Contains(b, name) })
+}
+
 // hiddenCalls returns an error if a stand-in in dir was called.
 func hiddenCalls(dir string) error {
 	calls, _ := os.ReadFile(filepath.Join(dir, ".calls")) // Only a call creates the file.
 	if len(calls) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%sMove the test to another tier in test/tiers.txt",
+	return fmt.Errorf("%sMove the test to another tier or turn in test/tiers.txt",
 		strings.Join(slices.Compact(slices.Sorted(strings.Lines(string(calls)))), ""))
 }

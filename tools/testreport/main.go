@@ -1,11 +1,17 @@
 // Command testreport runs tiers of tests, and turns the output of `go test -json` into one report
 // that a person can read. It runs in the root of the tree.
 //
-//	testreport [-n] [-tiers TIER,...] [-check COMMAND] [-exec COMMAND] go test -json ...
+//	testreport [-n] [-tiers TIER,...] [-turn TURN] [-passed FILE]
+//		[-check COMMAND] [-exec COMMAND] go test -json ...
 //
 // With -tiers, it adds the flags and packages that test/tiers.txt gives those tiers, and runs
 // several such commands side by side. Without -tiers, it runs the one command as given.
-// "-tiers quick" stands for the quick tests, in the mode of that name.
+// "-tiers quick" stands for the quick tests, in the mode of that name. With -turn, it leaves out
+// the tests of the other turns (see turns.go).
+//
+// The flag -passed joins the two runs of CI. The quick run writes the tests that passed whole to
+// the file, and the tiers leave those tests out unless they add the race detector. Both runs print
+// the processor time of each test program beside its budget in test/budgets.txt.
 //
 // While the tests run, it prints each package's result and the whole output of each failed test. At
 // the end it prints the slowest tests, the time of each tier, the skipped tests with their reasons,
@@ -36,15 +42,17 @@ import (
 )
 
 const (
-	tiersFile = "test/tiers.txt"
-	needsFile = "test/needs.txt"
-	skipsFile = "test/skips.txt"
+	tiersFile   = "test/tiers.txt"
+	needsFile   = "test/needs.txt"
+	skipsFile   = "test/skips.txt"
+	budgetsFile = "test/budgets.txt"
 
 	durationsDir = "bin/durations"
 )
 
 type options struct {
 	tiers, check, wrapper string
+	turn, passed          string
 	goTest                []string
 	onlyList, isRoot      bool
 }
@@ -52,9 +60,11 @@ type options struct {
 func main() {
 	o := options{isRoot: os.Geteuid() == 0}
 	flag.StringVar(&o.tiers, "tiers", "", "the tiers to run, separated by commas: "+strings.Join(tiers, ", ")+"; or "+quick)
+	flag.StringVar(&o.turn, "turn", allTurns, "the `turn` to take: its number, "+byCommit+" or "+allTurns)
+	flag.StringVar(&o.passed, "passed", "", "the `file` that lists the quick tests that have passed")
 	flag.StringVar(&o.check, "check", "", "a `command` to run beside the tests")
 	flag.StringVar(&o.wrapper, "exec", "", "the `command` that starts each test binary, as for go test")
-	flag.BoolVar(&o.onlyList, "n", false, "list the tests with their tiers and modes, and run nothing")
+	flag.BoolVar(&o.onlyList, "n", false, "list the tests with their tiers, modes and turns, and run nothing")
 	picks := flag.String("picks", "", "internal: run a test binary with the tests that this `folder` names")
 	flag.Parse()
 	var err error
@@ -93,47 +103,48 @@ func load(file string, parse func(text string) error) error {
 	return nil
 }
 
-// prepare returns the commands of each lane, the tests that they must run, and the other tests. It
-// fills the folder hidden with stand-ins, and the folder work with the files that the commands
-// need.
-func (o options) prepare(work, hidden string, cpu *meter) (commands [][]command, chosen, others []test, err error) {
+// prepare returns the commands of each lane, and the tests that they must run. It fills the folder
+// hidden with stand-ins, and the folder work with the files that the commands need.
+func (o options) prepare(work, hidden string, cpu *meter) ([][]command, selection, error) {
 	if o.tiers == "" {
-		return [][]command{{{name: "the tests", argv: append(o.goTest, "-exec", o.wrapper), account: cpu.account("the tests")}}}, nil, nil, nil
+		only := command{name: "the tests", argv: append(o.goTest, "-exec", o.wrapper), account: cpu.account("the tests")}
+		return [][]command{{only}}, selection{}, nil
 	}
 	names := strings.Split(o.tiers, ",")
 	for _, name := range names {
 		if o.tiers != quick && !slices.Contains(tiers, name) {
-			return nil, nil, nil, fmt.Errorf("there is no tier %q; the tiers are %s", name, strings.Join(tiers, ", "))
+			return nil, selection{}, fmt.Errorf("there is no tier %q; the tiers are %s", name, strings.Join(tiers, ", "))
 		}
 	}
-	all, err := findTests(".")
-	if err == nil {
-		err = errors.Join(
-			load(tiersFile, func(text string) error { return classify(all, text) }),
-			load(needsFile, func(text string) error {
-				return errors.Join(hide(hidden, text, names), hide(firstHidden(work), text, nil))
-			}))
-	}
+	all, err := readTests(".")
 	if err != nil {
-		return nil, nil, nil, err
+		return nil, selection{}, err
 	}
-	for _, t := range all {
-		if o.tiers == quick && t.pace.name == quick {
-			t.mode.name = quick
-		}
-		if t.mode.name == quick || slices.Contains(names, t.tier.name) {
-			chosen = append(chosen, t)
-		} else {
-			others = append(others, t)
+	turn, err := chooseTurn(".", o.turn)
+	if err != nil {
+		return nil, selection{}, err
+	}
+	passed := passedTests{}
+	if o.passed != "" && o.tiers != quick {
+		if err := load(o.passed, passed.parse); err != nil {
+			return nil, selection{}, err
 		}
 	}
-	if commands, err = plan(all, chosen, o.goTest, o.wrapper, work, cpu); err != nil {
-		return nil, nil, nil, err
+	s := selectTests(all, names, turn, passed)
+	err = load(needsFile, func(text string) error {
+		return errors.Join(hide(hidden, text, names, s.turns()), hide(firstHidden(work), text, nil, nil))
+	})
+	if err != nil {
+		return nil, selection{}, err
+	}
+	commands, err := plan(all, s.chosen, o.goTest, o.wrapper, work, cpu)
+	if err != nil {
+		return nil, selection{}, err
 	}
 	if check := strings.Fields(o.check); len(check) > 0 {
-		commands[lanes-1] = append(commands[lanes-1], command{name: o.check, argv: check, account: cpu.account(o.check), isCheck: true})
+		commands[0] = append(commands[0], command{name: o.check, argv: check, account: cpu.account(o.check), isCheck: true})
 	}
-	return commands, chosen, others, nil
+	return commands, s, nil
 }
 
 // tempDir makes a folder that tests can also use if they run as other users.
@@ -154,27 +165,35 @@ func run(o options, out io.Writer) error {
 	hidden := filepath.Join(work, "hidden")
 	cpu := newMeter()
 	defer cpu.close()
-	commands, chosen, others, err := o.prepare(work, hidden, cpu)
+	commands, s, err := o.prepare(work, hidden, cpu)
 	if err != nil {
 		return err
 	}
 	if o.onlyList {
-		for _, t := range chosen {
-			fmt.Fprintln(out, t.tier.name, t.mode.name, t.dir, t.name)
+		for _, t := range s.chosen {
+			fmt.Fprintln(out, strings.TrimSpace(strings.Join([]string{t.tier.name, t.mode.name, t.dir, t.name, t.turn.name}, " ")))
 		}
 		return nil
 	}
-	r := report{out: out, cpu: cpu, planned: chosen, others: others, mayLeaveOut: !o.isRoot || o.tiers == quick}
+	r := report{out: out, cpu: cpu, planned: s.chosen, others: s.others, notes: s.notes, mayLeaveOut: !o.isRoot || o.tiers == quick}
 	if err := load(skipsFile, func(text string) (err error) { r.allowed, err = parseSkips(text); return err }); err != nil {
 		return err
 	}
+	isCI := o.passed != ""
+	if isCI {
+		r.budgets = budgets{}
+		if err := load(budgetsFile, r.budgets.parse); err != nil {
+			return err
+		}
+	}
+	fmt.Fprint(out, s.notes)
 	// The name is short because the path of a Unix socket has at most 107 bytes.
 	if r.tmp, err = tempDir("wt-", 0o777|os.ModeSticky); err != nil {
 		return err
 	}
 	defer holdNetwork()()
 	m := look(r.tmp)
-	if o.tiers == quick { // Its user may pull an image or start a VPN meanwhile.
+	if o.tiers == quick && !isCI { // Its user may pull an image or start a VPN meanwhile.
 		m.before = nil
 	}
 	events, wait := start(commands, []string{"TMPDIR=" + r.tmp, "PATH=" + hidden + ":" + os.Getenv("PATH"), hiddenVar + "=" + hidden})
@@ -187,6 +206,11 @@ func run(o options, out io.Writer) error {
 	}
 	if left := m.awaitLeft(patience); len(left) > 0 {
 		return fmt.Errorf("the tests left behind:\n  %s", strings.Join(left, "\n  "))
+	}
+	if o.tiers == quick && isCI {
+		if err := save(o.passed, passedWhole(r.results)); err != nil {
+			return err
+		}
 	}
 	return os.RemoveAll(r.tmp)
 }

@@ -47,9 +47,11 @@ engine p TestA
 programs . TestCalls
 kernels . TestCrashes
 kernels p TestTagged
+turn2 b * if b/
 quick p TestA TestAB`,
-	needsFile: "tty stories coreutils",
-	skipsFile: "",
+	needsFile:   "tty stories coreutils",
+	skipsFile:   "",
+	budgetsFile: "1000 m/p (quick)",
 }
 
 // TestRun runs tiers of a small tree with the real go command.
@@ -78,6 +80,13 @@ func TestRun(t *testing.T) {
 		{options{tiers: "engine", isRoot: true}, false, "fail  m/p TestA skipped itself"},
 		{options{tiers: "base,engine"}, true, "left out   1 of m: needs root\n"},
 		{options{tiers: "quick", isRoot: true}, true, "left out   2 that `make test-kernels` runs\n1 passed, 0 failed, 1 skipped"},
+		{options{tiers: "quick", passed: "passed.txt"}, true, "1 passed, 0 failed, 1 skipped"},
+		// The tiers repeat the quick test that skipped itself, and not the one that passed.
+		{options{tiers: "base,engine", passed: "passed.txt", onlyList: true}, true, "base plain b TestA turn2\nengine plain p TestA\n"},
+		{options{tiers: "base", passed: "passed.txt"}, true, "left out   1 that have passed in `make test`\n"},
+		{options{tiers: "base", passed: "missing.txt"}, false, "reading missing.txt"},
+		{options{tiers: "base", turn: "1"}, true, "turn    1 left out: other of turn2\n"},
+		{options{tiers: "base", turn: "4"}, false, `there is no turn "4"`},
 		{options{tiers: "quick", onlyList: true}, true, "base quick p TestAB\n"},
 		{options{tiers: "programs"}, false, "called tty, which test/needs.txt does not give to its tier"},
 		{options{tiers: "programs,stories"}, true, "1 passed, 0 failed"},

@@ -114,13 +114,18 @@ func (m *meter) sums() []cost {
 	return sums
 }
 
-// print prints the costliest accounts and the sums.
-func (m *meter) print(out io.Writer) {
+// print prints the costliest accounts and the sums. If b is not nil, it prints every account,
+// beside its budget.
+func (m *meter) print(out io.Writer, b budgets) {
 	if m == nil {
 		return
 	}
 	costs := m.costs()
 	costliest := costs[:min(len(costs), costlyAccounts)]
+	if b != nil {
+		b.print(out, costs)
+		costliest = nil
+	}
 	for _, c := range slices.Concat(costliest, m.sums()) {
 		fmt.Fprintf(out, "cpu   %s  %.0fs\n", c.name, c.used.Seconds())
 	}

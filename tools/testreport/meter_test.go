@@ -31,7 +31,7 @@ func TestMeter(t *testing.T) {
 		t.Errorf("costs()[1] = %v, want almost no time for a/idle", idle)
 	}
 	var out strings.Builder
-	m.print(&out)
+	m.print(&out, nil)
 	wantIn(t, out.String(), "cpu   a/busy (units)  1s\n", "cpu   all test programs and commands  1s\n")
 
 	// The daemon closes its output a moment before it leaves its cgroup.

@@ -21,23 +21,24 @@ type mode struct {
 	cgo string
 }
 
-const defaultMode = "units"
+const defaultMode, raceMode, plainMode = "units", "race", "plain"
 
 // Three lanes run side by side. Each lane runs its modes in the order of this list.
 //
 // A cluster uses processor time as long as it exists, for heartbeats, polls and a test's traffic.
 // Running more clusters at once makes each last longer, which costs more in total. So in the tiers,
-// only the second and third lanes run the stories. The first lane mostly compiles and runs unit
-// tests, and uses the processors while the clusters wait.
+// only the second and third lanes run the stories. The first lane mostly compiles, and runs unit
+// tests and the check. It uses the processors while the clusters wait.
 var modes = []mode{
-	{quick, 0, "-short -p 6", "0"},
-	{defaultMode, 0, "-race -p 3", "1"},
+	{quick, 0, "-p 6", "0"},
+	{raceMode, 0, "-race -p 3", "1"},
+	{defaultMode, 0, "-p 3", "0"},
 	{"clusters", 1, "-p 1", "0"},
 	{"guests", 2, "-p 2", "0"},
 	{"greedy", 2, "-race -p 1", "1"},
-	{"plain", 2, "", "0"},
+	{plainMode, 2, "", "0"},
 	{"cgo", 2, "", "1"},
-	{"short", 2, "-short", "0"},
+	{"peers", 2, "-short -vet=all", "0"},
 }
 
 const lanes = 3

@@ -27,7 +27,9 @@ type report struct {
 	others      []test // the tests that are not part of this run
 	allowed     skipList
 	cpu         *meter
-	mayLeaveOut bool // whether every skip is allowed, as it is without root
+	budgets     budgets // nil outside CI
+	notes       string  // on the tests of the tiers that this run does not include
+	mayLeaveOut bool    // whether every skip is allowed, as it is without root
 
 	passed, skipped int
 	skips, fails    []string
@@ -78,7 +80,8 @@ func (r *report) read(in io.Reader) bool {
 	}
 	r.failMissing()
 	r.printTimes(time.Since(began))
-	r.cpu.print(r.out)
+	r.cpu.print(r.out, r.budgets)
+	fmt.Fprint(r.out, r.notes)
 	r.printResults()
 	return len(r.fails) == 0 && r.passed > 0
 }

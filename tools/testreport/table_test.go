@@ -15,10 +15,7 @@ const root = "../.."
 
 // TestEachTestIsInOneTier checks the project's own table against the tests of all its modules.
 func TestEachTestIsInOneTier(t *testing.T) {
-	all, err := findTests(root)
-	if err == nil {
-		err = load(filepath.Join(root, tiersFile), func(text string) error { return classify(all, text) })
-	}
+	all, err := readTests(root)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +38,8 @@ func TestCIRunsEachTierOnce(t *testing.T) {
 	}
 	for _, targets := range [][]string{ci, {"test", "test-rest"}} {
 		var out strings.Builder
-		dry := command{dir: root, argv: append([]string{"make", "-n"}, targets...)}
+		// Even with -n, make would run the line of setup-turn that calls make.
+		dry := command{dir: root, argv: append([]string{"make", "-n", "-o", "setup-turn"}, targets...)}
 		if err := dry.run([]string{"MAKEFLAGS="}, &out); err != nil {
 			t.Fatal(err)
 		}
@@ -84,7 +82,9 @@ func TestClassify(t *testing.T) {
 		"engine a TestA\nstories a TestA":  "lines 1 and 2 both have TestA of a",
 		"engine a/b *\nstories a/... *":    "lines 1 and 2 both have TestA of a/b",
 		"plain a/b TestA\nunits a/b TestA": "lines 1 and 2 both have TestA of a/b",
-		"engin a TestA":                    `line 1: "engin" is not a tier, a mode or a pace`,
+		"engin a TestA":                    `line 1: "engin" is not a tier, a mode, a pace or a turn`,
+		"turn1 a TestA":                    `line 1: want "if" and paths after the tests of a turn`,
+		"turn1 a if a/":                    "line 1: want a label, a package and tests",
 		"engine a":                         "line 1: want a label, a package and tests",
 	} {
 		tests := []test{{dir: "a", name: "TestA"}, {dir: "a", name: "TestB"}, {dir: "a/b", name: "TestA"}, {dir: "ab", name: "TestA"}}
@@ -106,6 +106,7 @@ func TestClassify(t *testing.T) {
 func TestPace(t *testing.T) {
 	for table, want := range map[string]string{
 		"":                              "quick quick",
+		"race a TestA":                  "quick quick",
 		"slow a TestA":                  "slow quick",
 		"engine a TestA\nplain a TestB": "slow slow",
 		"slow a *\nquick a TestB":       "slow quick",

@@ -21,6 +21,7 @@ type test struct {
 	module, dir      string // folders below the root of the tree, which is "."
 	pkg, name        string // as in the events of `go test`
 	tier, mode, pace label
+	turn             label // has no name if every run of CI includes the test
 }
 
 func (t test) id() string { return t.pkg + " " + t.name }
