@@ -11,22 +11,10 @@ import (
 
 // released is a small source tree that stands for a release.
 var released = map[string]string{
-	"store/store.go": `package store
-import "io"
-const Limit = 4
-type View struct{ Index int }
-func (v *View) Write(w io.Writer) {}
-func Open(dir string) *View { return nil }
-func Close() {}
-func helper() {}`,
-	"control/control.go": `package control
-import ("warden/internal/tally"; "warden/store")
-func Read(v *store.View) {}
-func Calls() *tally.Sum { return nil }`,
-	"internal/tally/tally.go": `package tally
-type Sum int
-type Rate int
-func Count() {}`,
+	"dockerapi/nodes.go": `package dockerapi
+var routes = []route{{pattern: "GET /nodes/{id}"}}`,
+	"dashboard/http.go": `package dashboard
+func Serve() { mux.HandleFunc("GET /api/stream", nil) }`,
 	"api/objects.proto": `syntax = "proto3";
 package v1;
 enum Role { ROLE_WORKER = 0; ROLE_MANAGER = 1; }
@@ -45,7 +33,7 @@ func host() string { return os.Getenv("WARDEN_HOST") }`,
 }
 
 // edited returns the surface of released after one replacement, with further files.
-func edited(t *testing.T, deps *dependencies, from, to string, more map[string]string) (surface, error) {
+func edited(t *testing.T, from, to string, more map[string]string) (surface, error) {
 	t.Helper()
 	files := maps.Clone(released)
 	maps.Copy(files, more)
@@ -59,36 +47,26 @@ func edited(t *testing.T, deps *dependencies, from, to string, more map[string]s
 	if !found {
 		t.Fatalf("no file contains %q", from)
 	}
-	return readSurface(tree, nil, deps)
+	return readSurface(tree, nil)
 }
 
-// Additions and internal moves are compatible. Removing or changing a released Go name, column,
-// variable or protobuf element is reported as a break.
-func TestBreaks(t *testing.T) {
-	moved := map[string]string{
-		"store/store.go": `package store
-import "warden/store/state"
-const Limit = 4
-type View = state.View
-func Open(dir string) *View { return nil }
-func Close() {}`,
-		"store/state/state.go": `package state
-import "io"
-type View struct{ Index int }
-func (v *View) Write(w io.Writer) {}`,
+// texts returns the text of each difference.
+func texts(differences []difference) (all []string) {
+	for _, d := range differences {
+		all = append(all, d.text)
 	}
+	return all
+}
+
+// Additions and changes of Go names are compatible. Removing or changing a released column,
+// variable, route or protobuf element is reported as a break.
+func TestBreaks(t *testing.T) {
 	cut := map[string]string{
 		"cmd/wardenctl/zone.go": "package main",
 		"cmd/wardenctl/internal/zones/zone.go": strings.NewReplacer("package main", "package zones", "zoneListing", "ZoneListing",
 			"listing", "ui.Listing", "fields", "Fields", "shown", "Shown").Replace(released["cmd/wardenctl/zone.go"]),
 	}
-	inWing := map[string]string{
-		"internal/tally/tally.go":       "",
-		"internal/state/tally/tally.go": released["internal/tally/tally.go"],
-		"control/control.go":            strings.Replace(released["control/control.go"], "internal/", "internal/state/", 1),
-	}
-	deps := newDependencies()
-	old, err := edited(t, deps, "", "", nil)
+	old, err := edited(t, "", "", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,23 +76,14 @@ func (v *View) Write(w io.Writer) {}`,
 		want           string            // the first difference; empty if there is none
 	}{
 		{name: "no change"},
-		{name: "new function", from: "func helper", to: "func Helper"},
-		{name: "internal package", from: "func Count", to: "func count"},
-		{name: "moved type", files: moved},
-		{name: "internal package in another wing", files: inWing},
+		{name: "renamed function", from: "func Serve", to: "func Run"},
+		{name: "route of the dashboard", from: "/api/stream", to: "/api/events"},
 		{name: "moved tables", files: cut},
 		{name: "last column", from: `{"ID", "Name"}}`, to: `{"ID", "Name"}}; l.shown = append(l.shown, "Age")`},
 		{name: "renamed table", from: "func zoneListing", to: "func zones"},
 		{name: "new field", from: "string id = 1;", to: "string id = 1; string zone = 4;"},
 
-		{"removed function", "func Close", "func close", nil, "go warden/store Close: removed"},
-		{"changed signature", "dir string", "dir []byte", nil, "go warden/store Open: changed from func(string) *View to func([]byte) *View"},
-		{"changed constant", "Limit = 4", "Limit = 5", nil, "go warden/store Limit: value changed from 4 to 5"},
-		{"removed package", "", "", map[string]string{"control/control.go": ""}, "package warden/control: removed"},
-		{"other internal type", "tally.Sum", "tally.Rate", inWing,
-			"go warden/control Calls: changed from func() *warden/internal/tally.Sum to func() *warden/internal/tally.Rate"},
-		{"moved type loses a method", ") Write", ") write", moved, "go warden/store (*View).Write: removed"},
-		{"moved type loses a field", "Index int", "", moved, "go warden/store View.Index: removed"},
+		{"removed route", "GET /nodes", "POST /nodes", nil, "route GET /nodes/{id}: removed"},
 
 		{"column in the middle", `{"ID", "Name"}`, `{"ID", "Age", "Name"}`, nil, "table zoneListing: the columns [ID Name] do not come first"},
 		{"occasional column in the middle", "return l", `l.shown = slices.Insert(l.shown, 1, "Age"); return l`, nil,
@@ -138,21 +107,12 @@ func (v *View) Write(w io.Writer) {}`,
 			"proto v1.Control.Get: changed from (v1.Node) returns (v1.Node) to (v1.Node) returns (stream v1.Node)"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			today, err := edited(t, deps, c.from, c.to, c.files)
+			today, err := edited(t, c.from, c.to, c.files)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := append(old.breaks(today), ""); got[0] != c.want {
+			if got := append(texts(old.breaks(today)), ""); got[0] != c.want {
 				t.Errorf("breaks() = %q, want %q first", got, c.want)
-			}
-			// The comparison must leave today unchanged, because further releases are compared with
-			// it.
-			later, err := edited(t, deps, c.from, c.to, c.files)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got := later.breaks(today); got != nil {
-				t.Errorf("breaks(an equal tree) = %q, want none", got)
 			}
 		})
 	}
@@ -161,19 +121,9 @@ func (v *View) Write(w io.Writer) {}`,
 // Columns that the check cannot evaluate must fail it, or they could change unnoticed.
 func TestComputedColumnsAreRefused(t *testing.T) {
 	for _, from := range []string{`[]string{"ID", "Name"}`, "len(l.shown)-1"} {
-		if _, err := edited(t, newDependencies(), from, "computed()", nil); err == nil || !strings.Contains(err.Error(), "cannot evaluate") {
+		if _, err := edited(t, from, "computed()", nil); err == nil || !strings.Contains(err.Error(), "cannot evaluate") {
 			t.Errorf("with computed() for %s: readSurface() = %v, want an error", from, err)
 		}
-	}
-}
-
-func TestOneNameInTwoWingsIsRefused(t *testing.T) {
-	_, err := edited(t, newDependencies(), "", "", map[string]string{
-		"internal/state/tally/tally.go": "package tally",
-		"control/other.go":              `package control; import _ "warden/internal/state/tally"`,
-	})
-	if err == nil || !strings.Contains(err.Error(), "rename one") {
-		t.Errorf("readSurface() = %v, want an error about the two packages tally", err)
 	}
 }
 
@@ -220,22 +170,68 @@ flag ctl ls -q: --quiet
 		"flag ctl ls --host: changed from int to string",
 		"flag ctl ls -q: changed from --quick to --quiet",
 	}
-	if got := old.breaks(today); !slices.Equal(got, broken) {
+	if got := texts(old.breaks(today)); !slices.Equal(got, broken) {
 		t.Errorf("breaks() = %q, want %q", got, broken)
 	}
 }
 
-func TestAccepted(t *testing.T) {
-	list, err := parseAccepted("# A reason.\nv1 (*T).M: removed\n… Client.…: added\n\n# Another reason.\nv1 Gone: removed\n")
+func TestChangelogAnnouncesBreaks(t *testing.T) {
+	commands := parseFacts("command ctl node\ncommand ctl node ls\nflag ctl node ls --quiet: bool\nflag ctl --host: string\nflag ctl node --host: string\n")
+	without := func(lost ...string) []difference {
+		today := maps.Clone(commands)
+		for _, fact := range lost {
+			delete(today, fact)
+		}
+		return commands.breaks(today)
+	}
+	old, err := edited(t, "", "", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := list.judge([]string{"v1 (*T).M: removed", "v2 (*T).M: removed", "v1 Client.Get: added", "v2 Client.Put: added"})
-	want := []string{"v2 (*T).M: removed", "accepted, but not a difference: v1 Gone: removed"}
-	if !slices.Equal(got, want) {
-		t.Errorf("judge() = %q, want %q", got, want)
+	after := func(from, to string) []difference {
+		today, err := edited(t, from, to, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return old.breaks(today)
 	}
-	if _, err := parseAccepted("# A reason.\nv1 A: removed\n\nv1 B: removed\n"); err == nil {
-		t.Error("parseAccepted(an entry without a reason) = nil, want an error")
+	coming := func(item string) string { return "# Changelog\n\n## 0.7 (unreleased)\n\n" + item + "\n\n## 0.6\n" }
+	quiet := without("flag ctl node ls --quiet")
+	for _, c := range []struct {
+		name        string
+		differences []difference
+		changelog   string
+		accepted    bool
+	}{
+		{"no difference", nil, "", true},
+		{"flag", quiet, coming("- Removed: `ctl node ls --quiet`. Use `--format`."), true},
+		{"command with its flags", without("command ctl node ls", "flag ctl node ls --quiet"), coming("- Removed: `ctl node ls`."), true},
+		{"inherited flag", without("flag ctl --host", "flag ctl node --host"), coming("- Removed: `ctl --host`."), true},
+		{"variable", after("WARDEN_HOST", "WARDEN_ADDRESS"), coming("- Changed: `WARDEN_HOST` is `WARDEN_ADDRESS`."), true},
+		{"route", after("GET /nodes", "POST /nodes"), coming("- Removed: `GET /nodes/{id}`."), true},
+		{"column", after(`SECRET\t`, `SECRET\tZONE\t`), coming("- Changed: `VERSION` is the third column."), true},
+
+		{"no item", quiet, coming(""), false},
+		{"another flag", quiet, coming("- Removed: `ctl node ls --all`."), false},
+		{"the program alone", quiet, coming("- Changed: `ctl` needs a newer daemon."), false},
+		{"a mere mention", quiet, coming("- Run `ctl node ls --quiet` first."), false},
+		{"the upgrade step", quiet, coming("- Removed: `ctl nodes`. Use `ctl node ls --quiet`."), false},
+		{"an earlier release", quiet, coming("") + "- Removed: `ctl node ls --quiet`.\n", false},
+		{"no coming release", quiet, "## 0.6\n- Removed: `ctl node ls --quiet`.\n", false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			err := judge(c.differences, c.changelog)
+			if (err == nil) != c.accepted {
+				t.Fatalf("judge(%q, %q) = %v, want accepted = %v", c.differences, c.changelog, err, c.accepted)
+			}
+			if err == nil {
+				return
+			}
+			// The error ends with an item that satisfies the check.
+			_, item, _ := strings.Cut(err.Error(), "\n  - ")
+			if !strings.Contains(err.Error(), changelogFile) || judge(c.differences, coming("- "+item)) != nil {
+				t.Errorf("judge() = %v, want the item to add to %s", err, changelogFile)
+			}
+		})
 	}
 }

@@ -1,17 +1,18 @@
-// Command compat checks that the working tree still offers everything that earlier releases
-// offered: exported Go names, protobuf definitions, commands, flags, environment variables and
-// table columns. Additions are allowed. `make compat` runs the check.
+// Command compat checks that the working tree still offers what the last release offered: commands,
+// flags, environment variables, table columns, HTTP routes and protobuf definitions. Additions are
+// allowed. `make compat` runs the check.
 //
 // Usage, from the root of the repository:
 //
-//	compat RELEASE...        compare the working tree with each release, named by its commit
-//	compat -record RELEASE   print the commands and flags of a release
+//	compat RELEASE           compare the working tree with the release, named by its commit
+//	compat -record RELEASE   print the commands and flags of the release
 //
-// The check reads the source of a release from git and does not compile it. Only a running program
-// knows its commands and flags, so those of each release are recorded once, in the folder released.
+// The check reads the source of the release from git and does not compile it. Only a running
+// program knows its commands and flags, so these are recorded once, in the folder released.
 //
-// The file accepted.txt lists the differences that are accepted, with their reasons. The check
-// fails on any other difference, and on an entry that matches no difference.
+// The check accepts a difference that the changelog announces for the coming release: an item of
+// that section begins with "Removed:" or "Changed:", and its first sentence has the name in
+// backticks.
 package main
 
 import (
@@ -27,18 +28,21 @@ import (
 )
 
 const (
-	acceptedFile = "tools/compat/accepted.txt"
-	recordedFile = "tools/compat/released/%s.txt" // %s is the release
+	changelogFile = "CHANGELOG.md"
+	recordedFile  = "tools/compat/released/%s.txt" // %s is the release
 )
 
 func main() {
 	release := flag.String("record", "", "print the commands and flags of `RELEASE`")
 	flag.Parse()
 	var err error
-	if *release != "" {
+	switch {
+	case *release != "":
 		err = record(*release)
-	} else {
-		err = check(flag.Args())
+	case flag.NArg() == 1:
+		err = check(flag.Arg(0))
+	default:
+		err = errors.New("name one release, by its commit")
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "compat:", err)
@@ -68,46 +72,44 @@ func record(release string) error {
 	return err
 }
 
-// check compares the working tree with each release. The error lists all complaints.
-func check(releases []string) error {
-	if len(releases) == 0 {
-		return errors.New("name at least one release")
-	}
-	list, err := os.ReadFile(acceptedFile)
+// check compares the working tree with a release.
+func check(release string) error {
+	changelog, err := os.ReadFile(changelogFile)
 	if err != nil {
 		return err
 	}
-	accepted, err := parseAccepted(string(list))
+	old, err := readRelease(release)
 	if err != nil {
-		return fmt.Errorf("reading %s: %w", acceptedFile, err)
+		return fmt.Errorf("reading the release %s: %w", release, err)
 	}
 	commands, err := readCommands(".")
 	if err != nil {
 		return err
 	}
-	deps := newDependencies()
-	today, err := readSurface(os.DirFS("."), commands, deps)
+	today, err := readSurface(os.DirFS("."), commands)
 	if err != nil {
 		return fmt.Errorf("reading the working tree: %w", err)
 	}
-	var found []string
-	for _, release := range releases {
-		old, err := readRelease(release, deps)
-		if err != nil {
-			return fmt.Errorf("reading the release %s: %w", release, err)
-		}
-		for _, difference := range old.breaks(today) {
-			found = append(found, release+" "+difference)
-		}
-	}
-	if complaints := accepted.judge(found); len(complaints) > 0 {
-		return fmt.Errorf("the working tree does not agree with the releases:\n%s\nRestore what a release offered, or update %s",
-			strings.Join(complaints, "\n"), acceptedFile)
-	}
-	return nil
+	return judge(old.breaks(today), string(changelog))
 }
 
-func readRelease(release string, deps *dependencies) (surface, error) {
+// judge returns an error that lists the differences which the changelog does not announce, or nil.
+func judge(differences []difference, changelog string) error {
+	open := unannounced(differences, changelog)
+	if len(open) == 0 {
+		return nil
+	}
+	var list strings.Builder
+	for _, d := range open {
+		fmt.Fprintf(&list, "  %s (`%s`)\n", d.text, d.name)
+	}
+	return fmt.Errorf("the working tree breaks what the last release offered:\n%s"+
+		"Restore it, or announce the break in %s, in the section of the coming release.\n"+
+		"Begin the item with \"Removed:\" or \"Changed:\" and the name in backticks, and then give the upgrade step:\n"+
+		"  - Removed: `%s`. Use … instead", &list, changelogFile, open[0].name)
+}
+
+func readRelease(release string) (surface, error) {
 	tree, err := checkout(release)
 	if err != nil {
 		return surface{}, err
@@ -116,7 +118,7 @@ func readRelease(release string, deps *dependencies) (surface, error) {
 	if err != nil {
 		return surface{}, err
 	}
-	return readSurface(tree, parseFacts(string(recorded)), deps)
+	return readSurface(tree, parseFacts(string(recorded)))
 }
 
 // checkout returns the files of a commit, in memory.

@@ -10,18 +10,14 @@ import (
 
 // A surface holds everything that users of one version can rely on.
 type surface struct {
-	packages packages
-	tables   tables
-	facts    facts
+	tables tables
+	facts  facts
 }
 
 // readSurface reads the surface of a source tree. commands holds the tree's commands and flags.
-func readSurface(tree fs.FS, commands facts, deps *dependencies) (s surface, err error) {
+func readSurface(tree fs.FS, commands facts) (s surface, err error) {
 	src, err := parseSource(tree)
 	if err != nil {
-		return s, err
-	}
-	if s.packages, err = readPackages(src, deps); err != nil {
 		return s, err
 	}
 	if s.tables, err = readTables(src); err != nil {
@@ -31,13 +27,14 @@ func readSurface(tree fs.FS, commands facts, deps *dependencies) (s surface, err
 		return s, err
 	}
 	maps.Copy(s.facts, readVariables(src))
+	maps.Copy(s.facts, readRoutes(src))
 	maps.Copy(s.facts, commands)
 	return s, nil
 }
 
-// breaks returns a line for each part of s that today has lost or changed.
-func (s surface) breaks(today surface) []string {
-	return slices.Concat(s.packages.breaks(today.packages), s.tables.breaks(today.tables), s.facts.breaks(today.facts))
+// breaks returns the parts of s that today has lost or changed.
+func (s surface) breaks(today surface) []difference {
+	return slices.Concat(s.tables.breaks(today.tables), s.facts.breaks(today.facts))
 }
 
 // facts maps a name, such as "flag wardenctl node ls --quiet", to a description that must not
@@ -65,13 +62,17 @@ func parseFacts(text string) facts {
 	return f
 }
 
-func (f facts) breaks(today facts) (lines []string) {
-	for _, name := range slices.Sorted(maps.Keys(f)) {
-		if description, ok := today[name]; !ok {
-			lines = append(lines, name+": removed")
-		} else if description != f[name] {
-			lines = append(lines, fmt.Sprintf("%s: changed from %s to %s", name, f[name], description))
+func (f facts) breaks(today facts) (found []difference) {
+	for _, fact := range slices.Sorted(maps.Keys(f)) {
+		kind, name, _ := strings.Cut(fact, " ")
+		if kind == "variable" {
+			_, name, _ = strings.Cut(name, " ") // without the program
+		}
+		if description, ok := today[fact]; !ok {
+			found = append(found, difference{name, fact + ": removed"})
+		} else if description != f[fact] {
+			found = append(found, difference{name, fmt.Sprintf("%s: changed from %s to %s", fact, f[fact], description)})
 		}
 	}
-	return lines
+	return found
 }

@@ -169,37 +169,38 @@ func literals(all []ast.Expr) (values []string) {
 }
 
 // breaks compares each table with today's table of the same name. If the function has been renamed,
-// a table with a new name may take its place.
-func (t tables) breaks(today tables) (lines []string) {
+// a table with a new name may take its place. A removed table is named by its first column.
+func (t tables) breaks(today tables) (found []difference) {
 	for _, name := range slices.Sorted(maps.Keys(t)) {
 		if successor, ok := today[name]; ok {
-			for _, line := range t[name].breaks(successor) {
-				lines = append(lines, "table "+name+": "+line)
+			for _, d := range t[name].breaks(successor) {
+				found = append(found, difference{d.name, "table " + name + ": " + d.text})
 			}
 			continue
 		}
 		renamed := false
 		for newName, successor := range today {
 			_, taken := t[newName]
-			renamed = renamed || !taken && len(t[name].breaks(successor)) == 0
+			renamed = renamed || (!taken && len(t[name].breaks(successor)) == 0)
 		}
 		if !renamed {
-			lines = append(lines, "table "+name+": removed")
+			columns := append(slices.Concat(t[name].layouts...), t[name].placeholders...)
+			found = append(found, difference{columns[0], "table " + name + ": removed"})
 		}
 	}
-	return lines
+	return found
 }
 
 // breaks reports lost placeholders and moved columns. Scripts count columns from the left, so a new
 // column must follow the released ones, even if it appears only in some situations.
-func (t table) breaks(today table) (lines []string) {
+func (t table) breaks(today table) (found []difference) {
 	for _, name := range t.placeholders {
 		if !slices.Contains(today.placeholders, name) {
-			lines = append(lines, "placeholder "+name+" removed")
+			found = append(found, difference{name, "placeholder " + name + " removed"})
 		}
 	}
 	if len(t.layouts) == 0 {
-		return lines
+		return found
 	}
 	for i, old := range t.layouts {
 		candidates := today.layouts
@@ -208,15 +209,26 @@ func (t table) breaks(today table) (lines []string) {
 			candidates = candidates[:min(1, len(candidates))]
 		}
 		if !slices.ContainsFunc(candidates, func(layout []string) bool { return hasPrefix(layout, old) }) {
-			lines = append(lines, fmt.Sprintf("the columns %v do not come first", old))
+			found = append(found, difference{firstMisfit(old, candidates), fmt.Sprintf("the columns %v do not come first", old)})
 		}
 	}
 	for i, layout := range today.layouts {
 		if i > 0 && !slices.ContainsFunc(t.layouts, func(old []string) bool { return hasPrefix(layout, old) }) {
-			lines = append(lines, fmt.Sprintf("the columns %v begin with no released layout", layout))
+			found = append(found, difference{firstMisfit(layout, t.layouts), fmt.Sprintf("the columns %v begin with no released layout", layout)})
 		}
 	}
-	return lines
+	return found
+}
+
+// firstMisfit returns the first column at which layout differs from all others, or else its last
+// column.
+func firstMisfit(layout []string, others [][]string) string {
+	for i, column := range layout {
+		if !slices.ContainsFunc(others, func(other []string) bool { return hasPrefix(other, layout[:i+1]) }) {
+			return column
+		}
+	}
+	return layout[len(layout)-1]
 }
 
 func hasPrefix(list, prefix []string) bool {
