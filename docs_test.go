@@ -3,6 +3,7 @@ package warden_test
 import (
 	"bufio"
 	"fmt"
+	"go/ast"
 	"go/parser"
 	"go/token"
 	"io"
@@ -249,6 +250,41 @@ func TestEveryPageIsInTheIndex(t *testing.T) {
 	}
 }
 
+// TestManualNamesNoGoIdentifier keeps Warden's Go names, which are no promise, out of the user
+// manual. It finds tests, benchmarks, and exported names that are written with their package.
+func TestManualNamesNoGoIdentifier(t *testing.T) {
+	declared := map[string]bool{}
+	productFiles(t, func(_ string, file *ast.File) {
+		declare := func(name *ast.Ident) { declared[file.Name.Name+"."+name.Name] = true }
+		for n := range ast.Preorder(file) {
+			switch n := n.(type) {
+			case *ast.FuncDecl:
+				declare(n.Name)
+			case *ast.TypeSpec:
+				declare(n.Name)
+			case *ast.ValueSpec:
+				for _, name := range n.Names {
+					declare(name)
+				}
+			}
+		}
+	})
+	qualified := regexp.MustCompile(`\b[a-z][a-z0-9]*\.[A-Z]\w*`)
+	for _, path := range documents(t) {
+		isForContributors := path == "ARCHITECTURE.md" || strings.HasPrefix(path, "docs/contributing/") || strings.HasPrefix(path, "test/")
+		if isForContributors {
+			continue
+		}
+		text := document(t, path)
+		names := slices.DeleteFunc(qualified.FindAllString(text, -1), func(name string) bool {
+			return !declared[name] && !strings.HasPrefix(name, "api.") // most names of api are generated
+		})
+		for _, name := range slices.Concat(names, testName.FindAllString(text, -1), bench.FindAllString(text, -1)) {
+			t.Errorf("%s names the Go identifier %s", path, name)
+		}
+	}
+}
+
 // tableRows returns the cells of each table row in text. It leaves out the rows with an empty first
 // cell and the separators below the headers.
 func tableRows(text string) (all [][]string) {
@@ -336,6 +372,10 @@ func TestDependenciesAreExplained(t *testing.T) {
 	}
 }
 
+// announcedBreak matches the sentence of the changelog that names what a release has removed or
+// changed (see tools/compat).
+var announcedBreak = regexp.MustCompile(`(?m)^- (Removed|Changed): .*?(\. |$)`)
+
 // TestDocumentedCommandsExist takes every command of a transcript, and every command line that a
 // document quotes, to the help of the real program: the command must be there, and each flag in its
 // help.
@@ -347,7 +387,7 @@ func TestDocumentedCommandsExist(t *testing.T) {
 		if slices.Contains(generated, path) {
 			continue
 		}
-		for _, call := range commandLines(document(t, path)) {
+		for _, call := range commandLines(announcedBreak.ReplaceAllString(document(t, path), "")) {
 			if slices.ContainsFunc(call, func(w string) bool { return strings.Contains(w, "…") || w == "COMMAND" }) {
 				continue
 			}

@@ -57,6 +57,23 @@ func TestFiguresCoverTheManual(t *testing.T) {
 	}
 }
 
+// TestMeasurementsNameTheirFigures wants an entry of `make figures` for each benchmark that the
+// user manual names, in a table's last column or after "benchmark".
+func TestMeasurementsNameTheirFigures(t *testing.T) {
+	const page = "docs/reference/measurements.md"
+	table := document(t, figuresTable)
+	named := regexp.MustCompile("(?m)`([a-z0-9-]+)` \\|$|benchmarks? `([a-z0-9-]+)`")
+	found := named.FindAllStringSubmatch(section(t, document(t, page), "Benchmarks"), -1)
+	if len(found) == 0 {
+		t.Fatalf("%s names no benchmark", page)
+	}
+	for _, m := range found {
+		if name := m[1] + m[2]; !strings.Contains(table, "\n"+name+" ") {
+			t.Errorf("%s names the benchmark %s, which has no entry in %s", page, name, figuresTable)
+		}
+	}
+}
+
 // TestFiguresRunExistingBenchmarks wants each benchmark of `make figures` in its package. Only a
 // run can check the names of sub-benchmarks.
 func TestFiguresRunExistingBenchmarks(t *testing.T) {

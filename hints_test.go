@@ -2,7 +2,9 @@ package warden_test
 
 import (
 	"go/ast"
+	"go/parser"
 	"go/token"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -50,6 +52,23 @@ var fragments = regexp.MustCompile(strings.Join([]string{
 	"^\\W*(%s`)?(wardenctl )?(node rm|volume rm|service accept-empty)( --\\S+| %s| _)*\\W*$",
 	`the node was removed at`, // the harm is done
 }, "|"))
+
+// productFiles calls f with each hand-written Go file of the product, and the folder of that file.
+func productFiles(t *testing.T, f func(dir string, file *ast.File)) {
+	t.Helper()
+	sources(t, func(path, text string) {
+		if strings.HasSuffix(path, "_test.go") || strings.HasPrefix(path, "test/") {
+			return
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), path, text, parser.ParseComments|parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !ast.IsGenerated(file) {
+			f(filepath.Dir(path), file)
+		}
+	})
+}
 
 // productMessages maps each message of the product to its folder.
 func productMessages(t *testing.T) map[string]string {
@@ -127,8 +146,6 @@ func messages(file *ast.File, f func(string)) {
 		case *ast.KeyValueExpr:
 			key, ok := n.Key.(*ast.Ident)
 			return !ok || !slices.Contains([]string{"Short", "Long", "Example"}, key.Name)
-		case *ast.GenDecl:
-			return !strings.Contains(n.Doc.Text(), "Deprecated:")
 		case *ast.ValueSpec:
 			return !strings.HasSuffix(n.Names[0].Name, "Help")
 		case *ast.CallExpr:

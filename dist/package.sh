@@ -22,7 +22,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 make -s install BIN="$bin" DESTDIR="$work" PREFIX=$prefix ZSHDIR=$prefix/share/zsh/$zsh >&2
 mkdir -p "$work$prefix/share/doc/warden"
-cp -r --no-preserve=mode README.md docs "$work$prefix/share/doc/warden/"
+cp -r --no-preserve=mode README.md CHANGELOG.md docs "$work$prefix/share/doc/warden/"
 find "$work" -exec touch -hd "@$SOURCE_DATE_EPOCH" {} +
 
 if [ "$format" = tar.gz ]; then
