@@ -11,18 +11,6 @@ import (
 	"warden/store"
 )
 
-// Recovery returns the operations that make self the only manager, after the other managers have
-// been lost. The operations remove those managers permanently, revoke the join tokens, which those
-// managers knew, and note the recovery in the cluster's record. The first operation writes that
-// record. gone lists the removed managers. Pure.
-//
-// Errors: CodeNotManager if self is not a manager in the state; CodeInvalid if there is no other
-// manager.
-func Recovery(v *store.View, self string, now time.Time) (ops []*api.Operation, gone []*api.Node, err error) {
-	plan, err := PlanRecovery(v, self, false, now)
-	return plan.Ops, plan.Gone, err
-}
-
 // RecoveryPlan is what a recovery does.
 type RecoveryPlan struct {
 	Ops  []*api.Operation
@@ -35,10 +23,18 @@ type RecoveryPlan struct {
 	Waiting []string
 }
 
-// PlanRecovery is like Recovery, but also reports which services lose volumes. If wait is true, the
-// plan sets each zone to wait in which a task would start with an empty volume. An operator can
-// repeat a recovery with wait after reading its report, as long as such a task has no new volume.
-// Such a repeat removes no manager, so it revokes no token and starts no rotation. Pure.
+// PlanRecovery returns the operations that make self the only manager, after the other managers
+// have been lost. The operations remove those managers permanently, revoke the join tokens, which
+// those managers knew, and note the recovery in the cluster's record. The first operation writes
+// that record, and raises its apply version. Pure.
+//
+// If wait is true, the plan sets each zone to wait in which a task would start with an empty
+// volume. An operator can repeat a recovery with wait after reading its report, as long as such a
+// task has no new volume. Such a repeat removes no manager, so it revokes no token and starts no
+// rotation.
+//
+// Errors: CodeNotManager if self is not a manager in the state; CodeInvalid if there is no other
+// manager.
 func PlanRecovery(v *store.View, self string, wait bool, now time.Time) (RecoveryPlan, error) {
 	const op = "restoring the cluster from this manager alone"
 	c, me := v.Cluster(), v.Node(self)

@@ -78,7 +78,7 @@ func TestTheReportSaysWhenStolenCompanyCertificatesExpire(t *testing.T) {
 func TestARecoveryExposesTheCompanyCA(t *testing.T) {
 	w := newRobbed(t, secondManager())
 	w.addCompanyCAs("01")
-	ops, _, err := control.Recovery(w.store.View(), w.self, time.Now())
+	plan, err := control.PlanRecovery(w.store.View(), w.self, false, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package control_test
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -112,4 +113,18 @@ func TestReadsOfAnOldClusterProposeNothing(t *testing.T) {
 			t.Errorf("SearchAudit at apply version %d = %v", version, err)
 		}
 	}
+}
+
+// The store of this test would accept the change, as the leader of an old release does.
+func TestAPausedClusterRefusesChangesAndSaysWhy(t *testing.T) {
+	w := newWorldOf(t, warden.OldestVersion-1)
+	w.config.Paused = func(context.Context) error { return warden.Errorf(warden.CodeUnsupported, "", "changes are paused") }
+	s := control.New(w.config)
+	_, err := call(t.Context(), s, "CreateZone", &api.CreateZoneRequest{Name: "early"})
+	if warden.CodeOf(api.FromError(err)) != warden.CodeUnsupported || w.store.View().Zone("early") != nil {
+		t.Errorf("CreateZone = %v, want [unsupported] and no zone", err)
+	}
+	do[*api.ListReply](t, s, "List", &api.ListRequest{Kind: api.Kind_KIND_ZONE})
+	problems := finding.Of(do[*api.StatusReply](t, s, "Status", &api.StatusRequest{})).Problems()
+	wantText(t, "the problems", problems.Lines(), "changes are paused during the upgrade from release 0.5")
 }

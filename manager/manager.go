@@ -237,7 +237,7 @@ func Start(cfg Config) (*Manager, error) {
 	m.outputs = &peers.Outputs{Peers: m.peers, Own: m.dispatcher.Collect, Claim: claim}
 	m.control = control.New(control.Config{
 		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Propose: m.propose, Cluster: controlled{m, m.members, m.keys, m.logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
-		Resolve: (&image.Client{Mirrors: cfg.Mirrors}).Resolve, LogIn: image.LogIn, CommonVersion: m.members.CommonVersion,
+		Resolve: (&image.Client{Mirrors: cfg.Mirrors}).Resolve, LogIn: image.LogIn, Paused: m.paused,
 		Explain: orchestrator.Explain, Gaps: orchestrator.Gaps,
 		Obstacle: cfg.Obstacle, WithholdVote: m.members.WithholdVote, KeepsHistory: m.members.KeepsHistory, OpenExec: (&peers.Execs{Peers: m.peers, Own: m.dispatcher.OpenExec}).Open,
 		Attest:    (&peers.Statements{Peers: m.peers, Own: m.dispatcher.Attest, Claim: claim}).Attest,

@@ -28,12 +28,6 @@ func commonRules(managers []*api.Node, reported func(id string) (liveness.Report
 	return known
 }
 
-// CommonVersion returns the newest apply version that every manager supports, or 0 if that is
-// unknown. Call it only on the leader.
-func (m *Members) CommonVersion() uint32 {
-	return commonRules(m.cfg.Store.View().Managers(), m.cfg.Reports.Reported, time.Now())
-}
-
 // raiseRules raises the cluster's apply version once every manager supports a newer one. It runs
 // only on the leader.
 func (m *Members) raiseRules(ctx context.Context) error {

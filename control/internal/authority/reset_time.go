@@ -36,12 +36,9 @@ func ResetTime(ctx context.Context, s *core.Call, r *api.ResetTimeRequest) (*api
 			ch.Already = c.GetMeta()
 			return ch, nil
 		}
-		if err := mayResetTime(s, c, r.GetForce(), now); err != nil {
+		if err := mayResetTime(c, r.GetForce(), now); err != nil {
 			return ch, err
 		}
-		// The leader cannot raise the version by itself while it refuses all other changes. A
-		// higher version than the reset needs would also need keys that the leader adds later.
-		c.ApplyVersion = max(c.ApplyVersion, warden.ResetTimeVersion)
 		reply.FromNs, reply.Done = v.Time(), []string{revokedByReset(v)}
 		done, todo := replaceCA(ctx, s, v, c, now)
 		reply.Done, reply.Todo = append(reply.Done, done...), todo
@@ -59,14 +56,8 @@ func ResetTime(ctx context.Context, s *core.Call, r *api.ResetTimeRequest) (*api
 	return reply, nil
 }
 
-// mayResetTime returns an error if a manager could not apply the command, or if the leader's clock
-// is probably behind.
-func mayResetTime(s *core.Call, c *api.Cluster, force bool, now time.Time) error {
-	if c.GetApplyVersion() < warden.OldestVersion && (s.CommonVersion == nil || s.CommonVersion() < warden.OldestVersion) {
-		return warden.Hint(warden.Errorf(warden.CodeUnsupported, resettingTime,
-			"a manager is down, or waits for its upgrade"),
-			"upgrade and start all managers, then repeat the command")
-	}
+// mayResetTime returns an error if the leader's clock is probably behind.
+func mayResetTime(c *api.Cluster, force bool, now time.Time) error {
 	if begin := notBefore(c.GetRootCert()); now.Before(begin) && !force {
 		return warden.Hint(warden.Errorf(warden.CodeClock, resettingTime,
 			"the leader's clock says %s, but the root CA is only valid from %s", warden.FormatTime(now), warden.FormatTime(begin)),

@@ -82,8 +82,8 @@ type Config struct {
 	// Reconcile brings the records of the tasks up to date once, while the cluster is held. The
 	// field may be nil.
 	Reconcile func(context.Context) error
-	// CommonVersion returns the newest apply version that all managers support. It may be nil.
-	CommonVersion func() uint32
+	// Paused returns the error of store.Paused, for a view that has caught up. It may be nil.
+	Paused func(context.Context) error
 	Logger        *slog.Logger
 
 	// Obstacle returns the reason, if known, why this manager can neither lead nor follow. The

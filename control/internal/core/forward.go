@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/access/callrule"
 )
 
 // ForwardFor is how long a call waits for a leader.
@@ -100,6 +101,12 @@ func (s *Call) itself(req any) (lost <-chan struct{}, patience time.Duration) {
 // try makes one attempt at the call. The leader runs the handler, and any other manager forwards
 // the call to the leader.
 func (s *Call) try(ctx context.Context, method string, req, reply proto.Message, do unary) (proto.Message, error) {
+	// The leader of a paused cluster may run an old release, which would misread the request.
+	if s.Paused != nil && s.Rule.Right != callrule.Rule_VIEW {
+		if err := s.Paused(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if s.Store.IsLeader() {
 		req := proto.Clone(req)
 		defer Wipe(req)

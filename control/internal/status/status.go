@@ -137,7 +137,11 @@ func find(r report.Status, v *store.View, in inputs) {
 	if in.leaderErr == nil {
 		r.Join(cluster.Rotations(v, in.states), recovery(v, in.states))
 	}
-	r.Add(finding.Upgrading, oldManagers(v))
+	if err := store.Paused(v); err != nil {
+		r.Add(finding.ChangesPaused, err.Error())
+	} else {
+		r.Add(finding.Upgrading, oldManagers(v))
+	}
 	r.Add(finding.WorkersTooOld, oldWorkers(visible))
 	r.Join(networks.Faults(v, r.Nodes, now), networks.Families(v, r.Nodes), networks.MissingBridges(v))
 	r.Join(fenced.Findings(v, r.Nodes, now))

@@ -84,7 +84,7 @@ var (
 		Text:     "$Text",
 		Means:    "The cluster comes from a release before the last one, so it accepts no change until the named managers are upgraded.",
 		Remedies: []Remedy{seeNodes},
-		Manual:   "operate/upgrading.md"})
+		Manual:   "operate/upgrading.md#from-an-older-release"})
 	Held = declare(Problem, "held", Kind{
 		Text:  "$Text",
 		Means: "The cluster is held after a restore, so no task starts, stops or changes.",

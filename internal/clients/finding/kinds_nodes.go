@@ -14,7 +14,7 @@ var (
 			"They keep their tasks, get no new ones, and may not enforce newer rules of their zones",
 		Advice:   "Upgrade Warden on each of them",
 		Remedies: []Remedy{seeNodes},
-		Manual:   "operate/upgrading.md"})
+		Manual:   "operate/upgrading.md#workers-that-wait"})
 	NodeReplaced = declare(Warning, "node-replaced", Kind{
 		Text:  "$Host ($Node): this node is silent, and node $New has joined with the same $Shared",
 		Means: "A worker is down, and a later node has its name.",
