@@ -1,11 +1,8 @@
 package orchestrator
 
 import (
-	"slices"
-
 	"warden"
 	"warden/api"
-	"warden/internal/state/fieldrule"
 	"warden/scheduler"
 	"warden/taskspec"
 )
@@ -13,12 +10,6 @@ import (
 // This file says what a task needs of its node, and what a node can do. Each setting that an
 // executor refuses for a reason that the spec shows needs a scheduler.Needs here. Otherwise tasks
 // are placed on nodes that reject them.
-
-// versionNeeds has the ability to apply the fields that an apply version has added to a task.
-var versionNeeds = map[uint32]scheduler.Needs{
-	warden.NoNewPrivilegesVersion: scheduler.ForbidSetuid, warden.RunVersion: scheduler.Attach, warden.IdentityVersion: scheduler.Identify,
-	warden.RoundsVersion: scheduler.Renew, warden.JobLimitsVersion: scheduler.LimitTime, warden.ReloadVersion: scheduler.Reload,
-}
 
 // needsOf returns the abilities that a node needs to run the spec.
 func needsOf(spec *api.TaskSpec) scheduler.Needs {
@@ -36,29 +27,9 @@ func needsOf(spec *api.TaskSpec) scheduler.Needs {
 	case spec.GetNetwork() == nil:
 		all |= scheduler.Bridge
 	}
-	if spec.GetContainer() != nil || spec.GetHealth() != nil || spec.GetResources().GetLimitPids() != 0 || len(spec.GetConfigs())+len(spec.GetMounts()) > 0 {
-		all |= scheduler.Contain
-	}
 	values := spec.Values(0)
-	container := values.Container
-	switch {
-	case container.EngineCapability(values.Network) != "":
+	if values.Container.EngineCapability(values.Network) != "" {
 		all |= scheduler.Grant
-	case container.NodeCapability() == "":
-	case all&scheduler.RunImage != 0:
-		all |= scheduler.GrantConfined
-	default: // the task runs without an engine, even if its node has one
-		all |= scheduler.NewSettings
-	}
-	if container.NamesNode() {
-		all |= scheduler.NameNode
-	}
-	// Newer does not look inside a field that it returns, and that field may hold a still newer
-	// one. Newer is therefore called once for each version.
-	for version := range versionNeeds {
-		for _, f := range fieldrule.Newer(spec, version-1) {
-			all |= versionNeeds[fieldrule.Of(f).Since]
-		}
 	}
 	if values.HighestID() > lowIDsMax {
 		all |= scheduler.HighIDs
@@ -69,16 +40,7 @@ func needsOf(spec *api.TaskSpec) scheduler.Needs {
 	if spec.Lease() > 0 && all&scheduler.RunImage != 0 {
 		all |= scheduler.LeaseImage
 	}
-	if spec.HasHostMounts() {
-		all |= scheduler.MountHost
-	}
-	if spec.NewSetting() != "" {
-		all |= scheduler.NewSettings
-	}
-	if spec.NewOption() != "" {
-		all |= scheduler.NewOptions
-	}
-	return all
+	return all | scheduler.TakeTasks
 }
 
 // lowIDsMax is the highest uid or gid that every executor can give to a task.
@@ -100,68 +62,20 @@ func neverRuns(all scheduler.Needs) string {
 	return ""
 }
 
-// knowledge returns the abilities that depend only on the version of a node.
-func knowledge(d *api.NodeDescription) (can scheduler.Needs) {
-	if d.GetApplyVersion() >= warden.ContainersVersion {
-		can |= scheduler.Contain
-	}
-	if d.GetApplyVersion() >= warden.GatewayVersion {
-		can |= scheduler.NameNode
-	}
-	if d.GetApplyVersion() >= warden.CapitalsVersion {
-		can |= scheduler.Capitals
-	}
-	if d.GetApplyVersion() >= warden.ProgramsVersion {
-		can |= scheduler.NewSettings
-	}
-	for version, need := range versionNeeds {
-		if d.GetApplyVersion() >= version {
-			can |= need
-		}
-	}
-	if d.GetApplyVersion() >= warden.ProtectedVersion {
-		can |= scheduler.HonourAllowance
-	}
-	if d.GetApplyVersion() >= warden.EgressVersion {
-		can |= scheduler.LimitEgress
-	}
-	if d.GetApplyVersion() >= warden.HostMountsVersion {
-		can |= scheduler.MountHost
-	}
-	if d.GetApplyVersion() >= warden.NewOptionsVersion {
-		can |= scheduler.NewOptions
-	}
-	if d.GetApplyVersion() >= warden.EarlyPeersVersion {
-		can |= scheduler.ReadEarlyPeers
-	}
-	if d.GetApplyVersion() >= warden.ReadAPIVersion {
-		can |= scheduler.ReadAPI
-	}
-	if d.GetApplyVersion() >= warden.PrivilegesVersion || abilities(d)&scheduler.Grant != 0 {
-		can |= scheduler.GrantConfined
-	}
-	return can
-}
-
-// reach returns the abilities in which the executors of images differ. Older nodes do not report
-// these abilities, so the name of their executor decides.
+// reach returns the abilities in which the executors of images differ.
 func reach(d *api.NodeDescription) scheduler.Needs {
 	can := scheduler.HighIDs | scheduler.Bridge
 	for _, a := range d.GetAbilities() {
 		if a.GetKind() != warden.KindImage {
 			continue
 		}
-		files, high := !a.GetLacksFiles(), a.GetIdMax() == 0 || a.GetIdMax() > lowIDsMax
-		if d.GetApplyVersion() < warden.ProgramsVersion {
-			files, high = withoutEngine(a) && a.GetTrouble() == "", !withoutEngine(a)
-		}
 		if withoutEngine(a) {
 			can |= scheduler.LeaseImage
 		}
-		if files {
+		if !a.GetLacksFiles() {
 			can |= scheduler.RunFile
 		}
-		if !high {
+		if a.GetIdMax() != 0 && a.GetIdMax() <= lowIDsMax {
 			can &^= scheduler.HighIDs
 		}
 		if a.GetLacksBridge() {
@@ -169,15 +83,6 @@ func reach(d *api.NodeDescription) scheduler.Needs {
 		}
 	}
 	return can
-}
-
-// variant returns the highest level of amd64 that a node's images may need, or "" if the level is
-// unknown. An older node reports no level, and without an engine it accepts only the baseline.
-func variant(d *api.NodeDescription) string {
-	if d.GetApplyVersion() < warden.ProgramsVersion && d.GetArch() == "amd64" && slices.ContainsFunc(d.GetAbilities(), withoutEngine) {
-		return "v1"
-	}
-	return d.GetArchVariant()
 }
 
 // withoutEngine reports whether a is the ability to run images without a Docker Engine.
@@ -211,20 +116,10 @@ func trouble(d *api.NodeDescription) string {
 	return ""
 }
 
-// abilities returns what a node can do for its tasks. If the node reports no list of abilities,
-// they are derived from the name of its executor, and an unknown executor counts as able to do
-// everything. A node that has not described itself yet can run nothing.
+// abilities returns what a node can do for its tasks. A node that reports no list of abilities
+// counts as able to do everything. A node that has not described itself yet can run nothing.
 func abilities(d *api.NodeDescription) (can scheduler.Needs) {
-	const host, image = scheduler.RunHost | scheduler.LimitHostCPU | scheduler.LimitHostMemory, scheduler.RunImage | scheduler.LimitImageCPU | scheduler.LimitImageMemory | scheduler.Grant
-	switch {
-	case d == nil:
-		return 0
-	case len(d.GetAbilities()) > 0:
-	case d.GetExecutor() == "process":
-		return host
-	case d.GetExecutor() == "docker":
-		return image
-	default:
+	if d != nil && len(d.GetAbilities()) == 0 {
 		return scheduler.AllNeeds
 	}
 	for _, a := range d.GetAbilities() {

@@ -3,7 +3,6 @@ package orchestrator
 import (
 	"slices"
 
-	"warden"
 	"warden/api"
 )
 
@@ -22,7 +21,7 @@ import (
 func (r *reconciler) keepsAway(w *want, t *api.Task) bool {
 	n := r.cluster.host(t.GetNodeId())
 	switch s := w.service; {
-	case n == nil || !n.down && !t.Absent() || !t.Holds() || r.cluster.version < warden.SilenceVersion:
+	case n == nil || !n.down && !t.Absent() || !t.Holds():
 		return false
 	case n.absence == api.Absence_ABSENCE_FINAL || r.cluster.misplaced(w, t, n) != "":
 		return false

@@ -228,16 +228,6 @@ func TestStandInsFollowAnAffinityAway(t *testing.T) {
 	b.want(web, "1:assigned@b 1:running?@a")
 }
 
-func TestOlderRulesOrphanAtOnce(t *testing.T) {
-	b := newBedOf(t, warden.SilenceVersion-1)
-	a := b.node("a", b.token).Id
-	web := b.service("web", 1)
-	b.settle()
-	b.node("b", b.token)
-	b.becomes(a, nodeDown)
-	b.want(web, "1:assigned@b 1:orphaned@a")
-}
-
 // The stand-in of a database must not start beside the original when their node returns.
 func TestRunKeepsTheDatabaseOfAReturningNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -105,9 +105,8 @@ type host struct {
 	unplaced      bool // the node could connect tasks, but has no address of its own
 }
 
-// refreshes reports whether the node can replace secrets and configs in a running task. On a node
-// with an older release, the task is replaced instead.
-func (h *host) refreshes() bool { return h.Can&scheduler.Contain != 0 }
+// needsUpgrade is api.Node.NeedsUpgrade. h may be nil.
+func (h *host) needsUpgrade() bool { return h != nil && h.Can&scheduler.TakeTasks == 0 }
 
 type groupKey struct {
 	service string
@@ -177,10 +176,10 @@ func (c *cluster) host(id string) *host {
 		contact: known,
 		Node: scheduler.Node{
 			ID: n.GetId(), Hostname: n.GetHostname(), Role: n.EffectiveRole().Word(), Zone: n.GetZone(), IP: n.GetIp(),
-			OS: d.GetOs(), Arch: d.GetArch(), Variant: variant(d), Labels: n.GetLabels(), EngineLabels: d.GetEngineLabels(),
+			OS: d.GetOs(), Arch: d.GetArch(), Variant: d.GetArchVariant(), Labels: n.GetLabels(), EngineLabels: d.GetEngineLabels(),
 			NanoCPUs: d.GetNanoCpus(), MemoryBytes: d.GetMemoryBytes(), Generic: d.GetGenericResources(),
 			Active: n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE, Moving: n.GetNextZone() != "", Ready: alive == api.Liveness_LIVENESS_READY,
-			Can: abilities(d) | reach(d) | knowledge(d) | detaches(d) | connects(n), Trouble: trouble(d), NetworkTrouble: d.GetNetwork().GetTrouble(),
+			Can: abilities(d) | reach(d) | detaches(d) | connects(n), Trouble: trouble(d), NetworkTrouble: d.GetNetwork().GetTrouble(),
 			Rootless: rootless.Is(n), Autolocks: volumerule.Autolocks(c.settings, n),
 		},
 		down: alive == api.Liveness_LIVENESS_DOWN, drained: n.GetAvailability() == api.Availability_AVAILABILITY_DRAIN, leaves: n.Leaves(),
@@ -189,7 +188,12 @@ func (c *cluster) host(id string) *host {
 	if h.CharterTrouble = d.GetGuard().GetTrouble(); h.CharterTrouble == "" {
 		h.Can |= scheduler.FollowCharter
 	}
-	h.ShortDisk, h.DiskFull = c.shortDisk(d)
+	if !n.NeedsUpgrade() {
+		h.Can |= scheduler.TakeTasks
+	}
+	if worst := d.WorstDisk(); worst != nil {
+		h.ShortDisk, h.DiskFull = worst.Text(), worst.Full()
+	}
 	if !api.ForbidsHostNetworkAt(c.version, c.zoneOf(h)) {
 		h.Can |= scheduler.ShareHost
 	}
@@ -223,10 +227,10 @@ func sameNode(a, b *api.Node) bool {
 	return a.GetHostname() == b.GetHostname() && a.EffectiveRole() == b.EffectiveRole() && a.GetZone() == b.GetZone() && a.GetNextZone() == b.GetNextZone() && a.GetIp() == b.GetIp() &&
 		a.GetStrays() == b.GetStrays() &&
 		a.GetAvailability() == b.GetAvailability() && maps.Equal(a.GetLabels(), b.GetLabels()) &&
-		d.GetOs() == e.GetOs() && d.GetArch() == e.GetArch() && variant(d) == variant(e) && maps.Equal(d.GetEngineLabels(), e.GetEngineLabels()) &&
+		d.GetOs() == e.GetOs() && d.GetArch() == e.GetArch() && d.GetArchVariant() == e.GetArchVariant() && maps.Equal(d.GetEngineLabels(), e.GetEngineLabels()) &&
 		d.GetNanoCpus() == e.GetNanoCpus() && d.GetMemoryBytes() == e.GetMemoryBytes() && maps.Equal(d.GetGenericResources(), e.GetGenericResources()) &&
 		abilities(d) == abilities(e) && reach(d) == reach(e) && trouble(d) == trouble(e) && connects(a) == connects(b) && d.GetNetwork().GetTrouble() == e.GetNetwork().GetTrouble() &&
-		d.GetApplyVersion() == e.GetApplyVersion() && d.GetGuard().GetTrouble() == e.GetGuard().GetTrouble() && proto.Equal(d.WorstDisk(), e.WorstDisk())
+		a.NeedsUpgrade() == b.NeedsUpgrade() && d.GetGuard().GetTrouble() == e.GetGuard().GetTrouble() && proto.Equal(d.WorstDisk(), e.WorstDisk())
 }
 
 // group returns the requirements that the task places on a node. The group is broken, and fits no
@@ -243,27 +247,8 @@ func (c *cluster) group(t *api.Task) *group {
 		Needs:    needsOf(spec),
 		NanoCPUs: spec.GetResources().GetReserveNanoCpus(), MemoryBytes: spec.GetResources().GetReserveMemoryBytes()}}
 	g.Ports, g.Remedy = c.portsOf(t.GetServiceId()), c.remedy(t)
-	if c.service(t.GetServiceId()).GetSpec().GetRun().GetAwaitClient() {
-		g.Needs |= scheduler.Attach
-	}
 	if zone.GetGuard() != nil {
 		g.Needs |= scheduler.FollowCharter
-		if c.service(t.GetServiceId()).GetSpec().GetEarlyPeers() {
-			g.Needs |= scheduler.ReadEarlyPeers
-		}
-		if c.service(t.GetServiceId()).GetSpec().GetSharedWrites() {
-			g.Needs |= scheduler.Reload // A node without this ability cannot read the signed order.
-		}
-	}
-	if zone.GetTaskPolicy().At(c.version).GetEgressListed() {
-		g.Needs |= scheduler.LimitEgress
-	}
-	if t.NeedsCapitals() {
-		g.Needs |= scheduler.Capitals
-	}
-	if len(c.service(t.GetServiceId()).GetPorts()) > warden.FewPortsMax {
-		// An older node would keep clients away from the ports of a range that are not open yet.
-		g.Needs |= scheduler.NewSettings
 	}
 	if why := neverRuns(g.Needs); why != "" {
 		g.refused = scheduler.Unfit(scheduler.ClassAbility, why)
@@ -271,26 +256,19 @@ func (c *cluster) group(t *api.Task) *group {
 	policy := zone.GetTaskPolicy().For(t.GetServiceName())
 	if p := policy.Protected(t.GetServiceName()); p != nil {
 		g.Unbarred = true
-		if len(p.Allowance()) > 0 {
-			g.Needs |= scheduler.HonourAllowance
-		}
 		if p.GetHostNetwork() {
 			g.Needs &^= scheduler.ShareHost
 		}
 	}
 	if why := c.offPolicy(zone, t.GetServiceName(), spec); why != "" {
 		g.refused = scheduler.Unfit(scheduler.ClassZone, why)
-	} else if policy.GivesReadAPI(spec) {
-		g.Needs |= scheduler.ReadAPI
-	} else if policy.At(warden.PrivilegesVersion-1).Check(spec, nil) != nil {
-		g.Needs |= scheduler.NewSettings // an older node would reject the task
 	}
 	c.choose(g, t)
 	if n := c.closed(spec); n != nil {
 		g.broken = fmt.Sprintf("network %q does not exist, or is not open to zone %q", n.GetNetworkName(), spec.GetZone())
 	}
 	if err := spec.CheckIdentity(t.GetServiceName()); err != nil {
-		g.broken = err.Error() // Older managers store an identity unchecked.
+		g.broken = err.Error() // Older releases have stored identities unchecked.
 	}
 	for _, s := range spec.GetConstraints() {
 		parsed, err := scheduler.ParseConstraint(s)
@@ -422,11 +400,8 @@ func (c *cluster) moves(w *want, t *api.Task, n *host) string {
 	if lost := n.gone(); lost != "" {
 		return lost
 	}
-	// The node has gone back to an older release, so managers will never send it the task.
-	lacks := (scheduler.Renew | scheduler.LimitEgress | scheduler.MountHost | scheduler.LimitTime | scheduler.NewOptions |
-		scheduler.Reload) &^ n.Can
-	if t.GetStatus().GetState() == api.TaskState_TASK_ASSIGNED && lacks != 0 && c.group(t).Needs&lacks != 0 {
-		return "the daemon of its node is too old for it"
+	if n.needsUpgrade() && t.GetStatus().GetState() == api.TaskState_TASK_ASSIGNED {
+		return "its node needs an upgrade before it takes a new task"
 	}
 	return c.misplaced(w, t, n)
 }

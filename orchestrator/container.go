@@ -33,6 +33,7 @@ func (r *reconciler) container(s *api.Service, tasks []*api.Task) {
 		r.setAside(w, x)
 		r.pair(w, x)
 		r.inUse(w, slots)
+		r.findStranded(w, slots)
 	}
 	var last *api.Task
 	if len(tasks) > 0 {
@@ -56,6 +57,8 @@ func (r *reconciler) container(s *api.Service, tasks []*api.Task) {
 		x.current = r.task(w, 1)
 		x.current.AwaitClient = run.GetAwaitClient() && !ran
 		r.starts = append(r.starts, Step{put(x.current)})
+	// A container gets no notice, because Docker's clients would take that for the container.
+	case w.stranded[x.current.GetId()]:
 	case !s.Started(x.current):
 		// A client waits only for the start of a container that has ended. Otherwise the field is
 		// left from an earlier start, as after `service update --force`.

@@ -1,7 +1,6 @@
 package orchestrator_test
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -109,7 +108,7 @@ func TestContainerRunsOnce(t *testing.T) {
 
 func TestContainerWithRestartPolicy(t *testing.T) {
 	b := newBed(t)
-	b.node("a", b.token, func(n *api.Node) { n.Description.ApplyVersion = warden.RunVersion })
+	b.node("a", b.token)
 	id := b.container("retry", func(s *api.Service) {
 		s.Spec.Task.Restart, s.Spec.Task.RestartAttemptsMax, s.Spec.Run.AwaitClient = api.RestartCondition_RESTART_ON_FAILURE, 1, true
 	})
@@ -152,7 +151,7 @@ func TestMovingContainerNeverRunsTwice(t *testing.T) {
 
 func TestForcedUpdateAwaitsNoClient(t *testing.T) {
 	b := newBed(t)
-	b.node("a", b.token, func(n *api.Node) { n.Description.ApplyVersion = warden.RunVersion })
+	b.node("a", b.token)
 	id := b.container("shell", func(s *api.Service) { s.Spec.Run.AwaitClient = true })
 	b.report(b.start(id), api.TaskState_TASK_FAILED)
 	if !b.start(id).AwaitClient { // The leader has not seen the end yet.
@@ -217,23 +216,6 @@ func TestExitOutlivesContainer(t *testing.T) {
 	b.want(id, "1:failed@a")
 	b.after(1)
 	b.want(id, "")
-}
-
-func TestAttachNeedsUpgradedNode(t *testing.T) {
-	b := newBed(t)
-	b.node("a", b.token, func(n *api.Node) { n.Description.ApplyVersion = warden.RunVersion - 1 })
-	for name, change := range map[string]func(*api.Service){
-		"stdin":    func(s *api.Service) { s.Spec.Task.Container = &api.Container{Stdin: api.Stdin_STDIN_OPEN} },
-		"exposed":  func(s *api.Service) { s.Spec.Task.Container = &api.Container{ReportExposed: true} },
-		"attached": func(s *api.Service) { s.Spec.Run.AwaitClient = true },
-	} {
-		if got, want := b.start(b.container(name, change)).Status.Message, "cannot attach clients"; !strings.Contains(got, want) {
-			t.Errorf("the message of the task of %s = %q, want one with %q", name, got, want)
-		}
-	}
-	if task := b.start(b.container("detached")); task.NodeId == "" {
-		t.Errorf("a detached container waits: %s", task.Status.Message)
-	}
 }
 
 // Unlike the tasks of services, containers that name one volume get the same data.

@@ -269,7 +269,7 @@ func TestBrakeHoldsALeasedTask(t *testing.T) {
 
 func TestNodesThatCannotKeepALease(t *testing.T) {
 	b, _ := exclusiveBed(t)
-	b.current("old", warden.ExclusiveVersion-1, "process")
+	b.current("old", warden.OldestVersion-1, "process")
 	b.current("engine", warden.ApplyVersion, "docker")
 	db := b.service("db", 1, leased, onSharedFolder, func(s *api.Service) { s.Spec.Task.Image = "postgres:17" })
 	b.settle()

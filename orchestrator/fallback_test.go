@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"warden"
 	"warden/api"
 )
 
@@ -24,22 +23,20 @@ func TestBadUpdateOfNewService(t *testing.T) {
 		b.bad(web, time.Second, api.TaskState_TASK_FAILED)
 	}
 	for _, test := range []struct {
-		name    string
-		version uint32
-		action  api.FailureAction
-		first   func(b *bed, service string) // plays the first version before the update
-		want    api.UpdateState
-		back    bool // all tasks run the first version in the end
+		name   string
+		action api.FailureAction
+		first  func(b *bed, service string) // plays the first version before the update
+		want   api.UpdateState
+		back   bool // all tasks run the first version in the end
 	}{
-		{"runs", warden.ApplyVersion, rollback, runs, api.UpdateState_UPDATE_ROLLED_BACK, true},
-		{"is still starting", warden.ApplyVersion, rollback, starts, api.UpdateState_UPDATE_ROLLED_BACK, true},
-		{"is being rolled back to", warden.ApplyVersion, rollback, rollsBack, api.UpdateState_UPDATE_ROLLED_BACK, true},
-		{"runs, and updates pause", warden.ApplyVersion, pause, runs, api.UpdateState_UPDATE_PAUSED, true},
-		{"fails", warden.ApplyVersion, rollback, fails, api.UpdateState_UPDATE_UPDATING, false},
-		{"runs under earlier managers", warden.FallbackVersion - 1, rollback, runs, api.UpdateState_UPDATE_PAUSED, false},
+		{"runs", rollback, runs, api.UpdateState_UPDATE_ROLLED_BACK, true},
+		{"is still starting", rollback, starts, api.UpdateState_UPDATE_ROLLED_BACK, true},
+		{"is being rolled back to", rollback, rollsBack, api.UpdateState_UPDATE_ROLLED_BACK, true},
+		{"runs, and updates pause", pause, runs, api.UpdateState_UPDATE_PAUSED, true},
+		{"fails", rollback, fails, api.UpdateState_UPDATE_UPDATING, false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			b := newBedOf(t, test.version)
+			b := newBed(t)
 			b.node("a", b.token)
 			web := b.service("web", 2, func(s *api.Service) { s.Spec.Update = &api.UpdatePolicy{Parallelism: 1, FailureAction: test.action} })
 			b.settle()

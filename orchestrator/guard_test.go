@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"warden"
 	"warden/api"
 	"warden/store"
 	"warden/store/storetest"
@@ -46,19 +45,7 @@ func TestAGuardedNodeInTroubleGetsNoTask(t *testing.T) {
 	if got, want := b.wanted(web)[0].Status.Message, "cannot follow the zone's charter: no zone key"; !strings.Contains(got, want) {
 		t.Fatalf("the message of the task = %q, want one with %q", got, want)
 	}
-	b.changeNode(n.Id, func(n *api.Node) {
-		n.Description.Guard.Trouble, n.Description.ApplyVersion = "", warden.EarlyPeersVersion-1
-	})
+	b.changeNode(n.Id, func(n *api.Node) { n.Description.Guard.Trouble = "" })
 	b.settle()
 	b.want(web, "1:assigned@a")
-
-	// An older guarded node refuses an order with a field that it does not know.
-	ring := b.service("ring", 1, func(s *api.Service) { s.Spec.Task.Zone, s.Spec.EarlyPeers = zone.Name, true })
-	b.settle()
-	if got, want := b.wanted(ring)[0].Status.Message, "cannot read the signed order"; !strings.Contains(got, want) {
-		t.Fatalf("the message of the task with early peers = %q, want one with %q", got, want)
-	}
-	b.changeNode(n.Id, func(n *api.Node) { n.Description.ApplyVersion = warden.EarlyPeersVersion })
-	b.settle()
-	b.want(ring, "1:assigned@a")
 }

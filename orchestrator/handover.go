@@ -21,7 +21,7 @@ import (
 func (r *reconciler) mayLinger(w *want, t *api.Task, n *host) bool {
 	c, spec := r.cluster, w.service.GetSpec()
 	switch {
-	case c.version < warden.HandoverVersion, spec.GetUpdate().GetOrder() != api.UpdateOrder_UPDATE_ORDER_START_FIRST:
+	case spec.GetUpdate().GetOrder() != api.UpdateOrder_UPDATE_ORDER_START_FIRST:
 		return false
 	case spec.GetMode().Job(), spec.GetMode().Global(), w.spec.KeepsVolumes(), t.GetSpec().KeepsVolumes():
 		return false

@@ -189,19 +189,15 @@ func TestHandoverDuringPausedRebalance(t *testing.T) {
 	b.want(web, "1:assigned@b 1:running@a")
 }
 
-// The old task stops at once if it cannot run beside a successor, or if a manager is not upgraded.
+// The old task stops at once if it cannot run beside a successor.
 func TestNoHandover(t *testing.T) {
-	for name, test := range map[string]struct {
-		version uint32
-		change  func(*api.Service)
-	}{
-		"volume":           {warden.ApplyVersion, func(s *api.Service) { storetest.Mount(s, "data") }},
-		"job":              {warden.ApplyVersion, mode(api.ServiceMode_SERVICE_MODE_REPLICATED_JOB)},
-		"all on one node":  {warden.ApplyVersion, func(s *api.Service) { s.Spec.Placement = &api.Placement{Affinities: []string{"service==web"}} }},
-		"earlier managers": {warden.HandoverVersion - 1, func(*api.Service) {}},
+	for name, change := range map[string]func(*api.Service){
+		"volume":          func(s *api.Service) { storetest.Mount(s, "data") },
+		"job":             mode(api.ServiceMode_SERVICE_MODE_REPLICATED_JOB),
+		"all on one node": func(s *api.Service) { s.Spec.Placement = &api.Placement{Affinities: []string{"service==web"}} },
 	} {
-		b := newBedOf(t, test.version)
-		web, a := single(b, test.change)
+		b := newBed(t)
+		web, a := single(b, change)
 		old := b.wanted(web)[0]
 		b.changeNode(a, drained)
 		b.settle()

@@ -141,10 +141,12 @@ func slotBySlot(s *api.Service) bool {
 // concernsAll reports whether the task requires a pass over all slots. It does if its node has
 // another slot of a global service, if it needs a restart, if it fails an update, or if it is
 // outdated without an update. So does an absent task during an update, because roll then searches
-// all slots for older secrets.
+// all slots for older secrets. Stranded tasks compete for nodes, so they and their notices do too.
 func (r *roster) concernsAll(judge *reconciler, w *want, t *api.Task) bool {
 	switch {
 	case shouldRun(t) && r.covered[t.GetOnlyNode()], judge.restartNeed(w, t) != firstfiles.None:
+		return true
+	case isNotice(t), judge.mayStrand(w, t):
 		return true
 	case w.service.GetUpdateStatus().GetState().Ongoing():
 		fails := !w.service.GetSpec().GetMode().Job() && (judge.failsUpdate(w, t) || judge.pullFails(w, t))

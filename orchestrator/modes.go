@@ -55,13 +55,14 @@ func (r *reconciler) perNode(w *want, slots []slot, used []*slot) (keep []*slot,
 
 // suits reports whether the node may get a new task of the service. A global service has a task on
 // each such node. Free resources do not count here: the scheduler checks them, and the task waits
-// until the node has room.
+// until the node has room. In the same way, the task waits for a node that needs an upgrade.
 func (c *cluster) suits(w *want, n *host) bool { return c.wanted(w).suits(n) }
 
 func (g *group) suits(n *host) bool {
 	fits, _ := scheduler.Belongs(n.Node, g.Group)
 	fits = fits && (len(g.Platforms) == 0 || n.Runs(g.Platforms))
-	return fits && n.Active && !n.Moving && !n.down && g.broken == "" && g.refused.Text == "" && n.Can&g.Needs == g.Needs
+	isAble := (n.Can|scheduler.TakeTasks)&g.Needs == g.Needs
+	return fits && n.Active && !n.Moving && !n.down && g.broken == "" && g.refused.Text == "" && isAble
 }
 
 // awaitsNetwork reports whether a task of a global service serves on a node that would suit its

@@ -353,7 +353,7 @@ func (o *Orchestrator) noteTask(id string, t *api.Task, todo *work) {
 
 // waiting reports whether the task waits for a node.
 func waiting(t *api.Task) bool {
-	return t != nil && t.GetNodeId() == "" && t.GetDesiredState() < api.TaskState_TASK_SHUTDOWN && !t.GetStatus().GetState().Ended()
+	return t != nil && t.GetNodeId() == "" && shouldRun(t) && !t.GetStatus().GetState().Ended() && !isNotice(t)
 }
 
 // noteNode updates the cached record of a node. It adds work only if a field that matters for

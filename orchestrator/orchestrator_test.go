@@ -366,25 +366,26 @@ func TestRunSpreadsWhatFailedEverywhere(t *testing.T) {
 }
 
 // A task is placed only on nodes that can run its image and enforce its limits. The orchestrator
-// notices when a node regains an ability. A node that reports no abilities is judged by its
-// executor.
+// notices when a node regains an ability.
 func TestRunLooksAtWhatNodesCanRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		executor := func(name string, abilities ...*api.Ability) func(*api.Node) {
-			return func(n *api.Node) { n.Description = &api.NodeDescription{Executor: name, Abilities: abilities} }
+			return func(n *api.Node) {
+				n.Description = &api.NodeDescription{Executor: name, Abilities: abilities, ApplyVersion: warden.ApplyVersion}
+			}
 		}
 		image := func(s *api.Service) { s.Spec.Task.Image = "nginx" }
 		limited := func(s *api.Service) { s.Spec.Task.Resources = &api.Resources{LimitMemoryBytes: 64 << 20} }
-		r.node("old-process", executor("process"))
-		r.node("old-docker", executor("docker"))
+		r.node("host", executor("process", &api.Ability{Kind: warden.KindHost, Executor: "process", LimitsMemory: true}))
+		r.node("docker", executor("docker", &api.Ability{Kind: warden.KindImage, Executor: "docker", LimitsMemory: true}))
 		engine := &api.Ability{Kind: warden.KindImage, Executor: "docker", Trouble: "the Docker Engine is not reachable"}
 		auto := r.node("auto", executor("process", &api.Ability{Kind: warden.KindHost, Executor: "process"}, engine))
-		r.want(r.service("programs", 4), "assigned@auto:2 assigned@old-process:2")
-		r.want(r.service("limited", 2, limited), "assigned@old-process:2")
-		r.want(r.service("images", 2, image), "assigned@old-docker:2")
+		r.want(r.service("programs", 4), "assigned@auto:2 assigned@host:2")
+		r.want(r.service("limited", 2, limited), "assigned@host:2")
+		r.want(r.service("images", 2, image), "assigned@docker:2")
 		r.changeNode(auto, executor("docker", &api.Ability{Kind: warden.KindHost, Executor: "process"}, &api.Ability{Kind: warden.KindImage, Executor: "docker", LimitsMemory: true}))
-		r.want(r.service("later", 4, image, limited), "assigned@auto:2 assigned@old-docker:2")
+		r.want(r.service("later", 4, image, limited), "assigned@auto:2 assigned@docker:2")
 
 		zone := api.Clone(r.store.View().Zone("default"))
 		zone.TaskPolicy = &api.TaskPolicy{CapabilityAdd: []string{"NET_ADMIN"}}

@@ -10,7 +10,6 @@ import (
 )
 
 // A volume whose name depends on the node is recorded under its real name, and draws its task back.
-// The task goes only to nodes that know placeholders.
 func TestVolumesNamedAfterTheirNodes(t *testing.T) {
 	b, nodes := volumeBed(t, "a", "b", "c")
 	describe := func(name string, version uint32) {
@@ -18,15 +17,15 @@ func TestVolumesNamedAfterTheirNodes(t *testing.T) {
 		d := &api.NodeDescription{Hostname: name, ApplyVersion: version, Executor: "process"}
 		b.apply(&api.Operation{Of: &api.Operation_DescribeNode{DescribeNode: &api.DescribeNode{NodeId: nodes[name].Id, Description: d}}})
 	}
-	describe("a", warden.ProgramsVersion-1)
-	describe("b", warden.ProgramsVersion-1)
-	describe("c", warden.ProgramsVersion)
+	describe("a", warden.OldestVersion-1)
+	describe("b", warden.OldestVersion-1)
+	describe("c", warden.ApplyVersion)
 	db := b.service("db", 1, func(s *api.Service) { storetest.Mount(s, "data-{{ .Node.Hostname }}").Spec.Task.Templates = true })
 	b.settle()
 	b.want(db, "1:assigned@c")
 	b.runAll(db)
 
-	describe("a", warden.ProgramsVersion)
+	describe("a", warden.ApplyVersion)
 	b.changeService(db, func(s *api.Service) { s.Spec.Task.Force++ })
 	b.later()
 	b.endAll()

@@ -31,11 +31,11 @@ func (r *reconciler) needsPull(w *want, t *api.Task) bool {
 	c, image := r.cluster, w.spec.GetImage()
 	isUpdating := w.service.GetUpdateStatus().GetState().Ongoing() && !w.paused && !w.service.GetSpec().GetMode().Job()
 	isNewImage := image != t.GetSpec().GetImage() && warden.KindOf(image) == warden.KindImage
-	if c.version < warden.PullVersion || !isUpdating || !isNewImage || !r.mayWait(w, t) {
+	if !isUpdating || !isNewImage || !r.mayWait(w, t) {
 		return false
 	}
 	n := c.host(t.GetNodeId())
-	if n == nil || c.record(n.ID).GetDescription().GetApplyVersion() < warden.PullVersion {
+	if n == nil || n.needsUpgrade() {
 		return false
 	}
 	// A successor that may run on another node avoids a full disk. A pull onto that disk would fail

@@ -30,8 +30,8 @@ type release struct {
 	first []*api.Task // the tasks before the update, by slot
 }
 
-func newRelease(t *testing.T, version uint32, replicas uint64, change ...func(*api.Service)) *release {
-	r := &release{twins: newTwins(t, newBedOf(t, version), 1)}
+func newRelease(t *testing.T, replicas uint64, change ...func(*api.Service)) *release {
+	r := &release{twins: newTwins(t, newBed(t), 1)}
 	r.id = r.service("web", replicas, func(s *api.Service) {
 		follow := storetest.Reference(r.secret)
 		follow.Version = 0
@@ -126,7 +126,7 @@ func TestTheOldTaskServesUntilItsNodeHasTheImage(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRelease(t, warden.ApplyVersion, 1, change)
+			r := newRelease(t, 1, change)
 			home := r.first[0].NodeId
 			// Without a preference, the successor would avoid this busy node.
 			other := r.service("other", 3, func(s *api.Service) { s.Spec.Task.Constraints = []string{"node.id==" + home} })
@@ -146,7 +146,7 @@ func TestTheOldTaskServesUntilItsNodeHasTheImage(t *testing.T) {
 }
 
 func TestABatchStopsWhenAllItsNodesHaveTheImage(t *testing.T) {
-	r := newRelease(t, warden.ApplyVersion, 3, func(s *api.Service) { s.Spec.Update.Parallelism = 2 })
+	r := newRelease(t, 3, func(s *api.Service) { s.Spec.Update.Parallelism = 2 })
 	r.ship()
 	r.answer(2, "")
 	r.run(20)
@@ -163,7 +163,7 @@ func TestAFailedPullStopsNoTask(t *testing.T) {
 		api.FailureAction_FAILURE_ACTION_ROLLBACK: api.UpdateState_UPDATE_ROLLED_BACK,
 	} {
 		for failure, message := range map[string]string{"no such image": "no such image", "": "the pull has not ended after 10m0s"} {
-			r := newRelease(t, warden.ApplyVersion, 2, func(s *api.Service) { s.Spec.Update.FailureAction = action })
+			r := newRelease(t, 2, func(s *api.Service) { s.Spec.Update.FailureAction = action })
 			r.ship()
 			if failure != "" {
 				r.answer(1, failure)
@@ -178,7 +178,7 @@ func TestAFailedPullStopsNoTask(t *testing.T) {
 }
 
 func TestAResumedUpdatePullsAgain(t *testing.T) {
-	r := newRelease(t, warden.ApplyVersion, 1)
+	r := newRelease(t, 1)
 	r.ship()
 	r.answer(1, "no such image")
 	r.run(5)
@@ -191,7 +191,7 @@ func TestAResumedUpdatePullsAgain(t *testing.T) {
 }
 
 func TestAToleratedFailureIsPassedOverAndTriedAgain(t *testing.T) {
-	r := newRelease(t, warden.ApplyVersion, 2, func(s *api.Service) {
+	r := newRelease(t, 2, func(s *api.Service) {
 		s.Spec.Update.FailureAction = api.FailureAction_FAILURE_ACTION_CONTINUE
 	})
 	r.ship()
@@ -226,7 +226,7 @@ func TestSomeUpdatesWaitForNoPull(t *testing.T) {
 		return func(r *release) { r.ship(func(s *api.Service) { f(r, s.Spec) }) }
 	}
 	for name, ship := range map[string]func(*release){
-		"an older node":         node(func(n *api.Node) { n.Description.ApplyVersion = warden.PullVersion - 1 }),
+		"an older node":         node(func(n *api.Node) { n.Description.ApplyVersion = warden.OldestVersion - 1 }),
 		"a paused node":         node(func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_PAUSE }),
 		"start-first":           spec(func(_ *release, s *api.ServiceSpec) { s.Update.Order = api.UpdateOrder_UPDATE_ORDER_START_FIRST }),
 		"a program of the host": spec(func(_ *release, s *api.ServiceSpec) { s.Task.Image = warden.HostImage }),
@@ -235,7 +235,7 @@ func TestSomeUpdatesWaitForNoPull(t *testing.T) {
 		}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRelease(t, warden.ApplyVersion, 1)
+			r := newRelease(t, 1)
 			ship(r)
 			if asked := r.s.View().Task(r.first[0].Id).NextImage; asked != nil {
 				t.Errorf("the node is asked for %v", asked)
@@ -244,11 +244,6 @@ func TestSomeUpdatesWaitForNoPull(t *testing.T) {
 			r.wantSlots("new")
 		})
 	}
-	t.Run("an older manager", func(t *testing.T) {
-		r := newRelease(t, warden.PullVersion-1, 1)
-		r.ship()
-		r.wantSlots("new")
-	})
 }
 
 func TestADrainOrAnEvictionEndsTheWaitForAPull(t *testing.T) {
@@ -258,7 +253,7 @@ func TestADrainOrAnEvictionEndsTheWaitForAPull(t *testing.T) {
 			r.changeNode(id, func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_DRAIN })
 		},
 	} {
-		r := newRelease(t, warden.ApplyVersion, 1)
+		r := newRelease(t, 1)
 		r.ship()
 		leave(r, r.first[0].NodeId)
 		r.run(1)
@@ -270,7 +265,7 @@ func TestADrainOrAnEvictionEndsTheWaitForAPull(t *testing.T) {
 // rotation does not matter.
 func TestARotationAfterATheftWaitsForNoPull(t *testing.T) {
 	for events, want := range map[string]string{"rotate": "pulls", "steal": "pulls", "steal rotate": "new", "rotate steal": "new"} {
-		r := newRelease(t, warden.ApplyVersion, 1)
+		r := newRelease(t, 1)
 		other := r.service("other", 1, func(s *api.Service) {
 			s.Spec.Task.Secrets = []*api.SecretReference{storetest.Reference(r.secret)}
 			s.Spec.Task.Constraints = []string{"node.id!=" + r.first[0].NodeId}
@@ -291,7 +286,7 @@ func TestARotationAfterATheftWaitsForNoPull(t *testing.T) {
 
 func TestOnlyANodeThatMayRunTheSuccessorGetsItsLogin(t *testing.T) {
 	const image = "private.example/web:2"
-	r := newRelease(t, warden.ApplyVersion, 1)
+	r := newRelease(t, 1)
 	login := storetest.Secret(taskspec.LoginName("private.example"))
 	login.Login = &api.RegistryLogin{Registry: "private.example", User: "ci"}
 	password := storetest.SecretVersion(login, 1)

@@ -25,7 +25,8 @@ func (r *reconciler) rebalance(w *want, used []*slot) {
 		t, n := x.current, r.cluster.host(x.current.GetNodeId())
 		running = append(running, t)
 		has[t.GetNodeId()]++
-		if w.stays(t) && t.GetStatus().GetState() == api.TaskState_TASK_RUNNING && !x.changed && n != nil && n.Active && !n.Moving && n.Ready {
+		takesTasks := n != nil && n.Active && !n.Moving && n.Ready && !n.needsUpgrade()
+		if w.stays(t) && t.GetStatus().GetState() == api.TaskState_TASK_RUNNING && !x.changed && takesTasks {
 			here, ids = append(here, x), append(ids, t.GetId())
 			spare[n.ID]++
 		} else if t.Holds() {

@@ -96,8 +96,7 @@ type Step []*api.Operation
 //     up to RestartDelayMax. A task that ran for longer than RestartDelayMax resets the count.
 //     After restart_attempts_max consecutive restarts, the slot gets no new task. A task that its
 //     node stopped at the offline limit is always replaced.
-//   - A task whose node is down stays until a stand-in has taken over (see setAside). Below
-//     warden.SilenceVersion, the node counts as removed.
+//   - A task whose node is down stays until a stand-in has taken over (see setAside).
 //   - A task is orphaned if its node is removed. A task is told to stop if its node is
 //     drained, is in or moves to another zone, violates a constraint, is in a zone that one of the
 //     task's secrets may not enter, or has another task with the same host port. In both cases the
@@ -113,6 +112,8 @@ type Step []*api.Operation
 //     node has pulled the new image (see pull.go).
 //   - A task whose program reads its identity only once is replaced before that identity stops
 //     working (see restartForIdentity).
+//   - A task on a node that needs an upgrade is replaced only if its successor would find another
+//     node (see upgrade.go).
 //   - Every task gets the current version of the secrets and configs that its node replaces in
 //     place, even a task that is about to be replaced.
 //   - Each slot keeps its newest TaskHistoryPerSlot ended tasks. A removed slot or service keeps
@@ -142,13 +143,15 @@ func reconcile(in Input, c *cluster) *reconciler {
 	r := &reconciler{in: in, cluster: c, wakes: make(map[string]int64), rolling: make(map[string]bool), global: make(map[string]bool), short: make(map[string]bool)}
 	tasks := byService(in.Tasks)
 	for _, s := range in.Services {
+		own, notices := splitNotices(tasks[s.GetId()])
 		if s.GetSpec().GetRun() != nil {
-			r.container(s, tasks[s.GetId()])
+			r.container(s, own)
 		} else if s.GetRounds() != nil {
-			r.job(s, tasks[s.GetId()])
+			r.job(s, own)
 		} else {
-			r.service(s, tasks[s.GetId()])
+			r.service(s, own)
 		}
+		r.updateNotices(notices)
 		delete(tasks, s.GetId())
 	}
 	if len(tasks) > 0 {
@@ -196,6 +199,11 @@ type reconciler struct {
 	// short holds the IDs of services whose update has tasks without a node. Such a service is
 	// reconciled again in every pass.
 	short map[string]bool
+	// notices holds the notices that the present service should have; see upgrade.go.
+	notices []*api.Task
+	// leaving holds the tasks that this pass may take off nodes that need an upgrade, and arriving
+	// holds their successors; see findStranded.
+	leaving, arriving []*api.Task
 }
 
 func (r *reconciler) steps() []Step { return slices.Concat(r.ends, r.marks, r.starts, r.deletes) }
@@ -240,6 +248,7 @@ type want struct {
 
 	free int // how many more tasks may start; -1 means no limit
 
+	stranded  map[string]bool // IDs of the tasks that wait for their node's upgrade, see upgrade.go
 	vacant    map[string]bool // IDs of the tasks whose slots are vacancies, see findVacancies
 	blameless map[string]bool // IDs of waiting tasks that the update does not count as failed
 
@@ -294,7 +303,7 @@ func (w *want) ask(spec *api.TaskSpec, version uint64) {
 // cases:
 //   - Its spec differs from the wanted spec (see api.Changed).
 //   - It has other versions of secrets or configs, and cannot get them in place because it has no
-//     node yet or its node is too old.
+//     node yet or its node needs an upgrade.
 //   - It has not ended, the service's constraints have changed, and the task has no node yet or its
 //     node does not meet the new constraints.
 func (w *want) changed(t *api.Task, n *host) bool {
@@ -302,7 +311,7 @@ func (w *want) changed(t *api.Task, n *host) bool {
 		w.last, w.changes, w.behind = t.GetSpec(), api.Changed(w.spec, t.GetSpec()), api.Behind(w.spec, t.GetSpec())
 	}
 	switch {
-	case w.changes, w.behind && (t.GetNodeId() == "" || n != nil && !n.refreshes()):
+	case w.changes, w.behind && (t.GetNodeId() == "" || n.needsUpgrade()):
 		return true
 	case t.GetStatus().GetState().Ended() || slices.Equal(w.spec.GetConstraints(), t.GetSpec().GetConstraints()):
 		return false
@@ -347,6 +356,7 @@ func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 	for i := range slots {
 		r.setAside(w, &slots[i])
 	}
+	r.findStranded(w, slots)
 	r.findVacancies(w, slots)
 	r.judge(w, slots)
 	for i := range slots {
@@ -380,6 +390,7 @@ func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 	for _, x := range used {
 		r.amend(w, x.current, r.nextImage(w, x))
 		r.amend(w, x.older, nil)
+		r.wantNotice(w, x.current)
 	}
 	r.noteAbsent(w, slots)
 	free, number := slots, uint64(1) // fill the lowest free slots first
@@ -579,7 +590,7 @@ func (r *reconciler) refreshed(w *want, t *api.Task) *api.TaskSpec {
 	if len(t.GetSpec().GetSecrets())+len(t.GetSpec().GetConfigs()) == 0 || t.GetMeta() == nil || t.GetNodeId() == "" || t.GetStatus().GetState().Ended() {
 		return t.GetSpec()
 	}
-	if n := r.cluster.host(t.GetNodeId()); n != nil && !n.refreshes() {
+	if r.cluster.host(t.GetNodeId()).needsUpgrade() {
 		return t.GetSpec()
 	}
 	if w.stale != t.GetSpec() || w.stale == nil {

@@ -103,7 +103,8 @@ func TestRefresh(t *testing.T) {
 	}
 
 	old := b.wanted(web)[1]
-	b.changeNode(old.NodeId, func(n *api.Node) { n.Description.ApplyVersion = 3 })
+	b.changeNode(old.NodeId, func(n *api.Node) { n.Description.ApplyVersion = warden.OldestVersion - 1 })
+	b.node("upgraded", b.token)
 	b.settle()
 	rotate()
 	if x := b.s.View().Task(old.Id); x.DesiredState != api.TaskState_TASK_SHUTDOWN || x.Spec.Secrets[0].Version != 4 {

@@ -103,7 +103,8 @@ func (r *reconciler) dueSlots(w *want, used []*slot) (due []dueSlot) {
 		}
 		// A task that is still starting may finish its start, unless it cannot reach its peers.
 		hasBegun := x.current.GetStatus().GetState() == api.TaskState_TASK_RUNNING || need >= firstfiles.CutOff
-		if need != firstfiles.None && hasBegun && r.isReachable(x.current) && w.mayRestart(x, need) {
+		mayStop := r.isReachable(x.current) && !w.stranded[x.current.GetId()]
+		if need != firstfiles.None && hasBegun && mayStop && w.mayRestart(x, need) {
 			due = append(due, dueSlot{x, need})
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"warden"
 	"warden/api"
 	"warden/store"
 	"warden/store/storetest"
@@ -18,9 +17,9 @@ type releases struct {
 	last        int
 }
 
-func newReleases(t *testing.T, version uint32, onFailure api.FailureAction) *releases {
+func newReleases(t *testing.T, onFailure api.FailureAction) *releases {
 	secret := storetest.Secret("db")
-	r := &releases{bed: newBedOf(t, version), secret: secret.Id, last: 1}
+	r := &releases{bed: newBed(t), secret: secret.Id, last: 1}
 	r.apply(store.Put(secret, 0), store.Put(storetest.SecretVersion(secret, 1), 0))
 	follow := storetest.Reference(secret)
 	follow.Version = 0
@@ -118,16 +117,9 @@ func TestRenewalsKeepThePreviousRelease(t *testing.T) {
 		{pause, "rotate works renew works rollback", "rollback is refused"},
 	} {
 		t.Run(c.events, func(t *testing.T) {
-			if got := newReleases(t, warden.ApplyVersion, c.onFailure).play(c.events); got != c.want {
+			if got := newReleases(t, c.onFailure).play(c.events); got != c.want {
 				t.Errorf("play(%q) = %q, want %q", c.events, got, c.want)
 			}
 		})
-	}
-}
-
-func TestOlderManagersTakeARenewalForARelease(t *testing.T) {
-	r := newReleases(t, warden.RenewalsVersion-1, api.FailureAction_FAILURE_ACTION_PAUSE)
-	if got, want := r.play("release works renew works rollback"), "R=2 pins 1"; got != want {
-		t.Errorf("play = %q, want %q", got, want)
 	}
 }

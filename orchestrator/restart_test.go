@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"warden"
 	"warden/api"
 )
 
@@ -67,12 +66,5 @@ func TestARetryLeavesAPeriodicServiceAlone(t *testing.T) {
 	b.settle()
 	if task := b.wanted(hourly)[0]; task.NodeId != "" {
 		t.Errorf("the next run = %v, want it to wait for its hour", task)
-	}
-}
-
-func TestOlderRulesKnowNoRetry(t *testing.T) {
-	b := newBedOf(t, warden.RetryTasksVersion-1)
-	if r := b.try(retryOf(b.service("web", 1))); r.GetCode() == "" {
-		t.Error("a retry was applied, want a refusal, because older managers would not apply it")
 	}
 }

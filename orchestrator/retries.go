@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"warden"
 	"warden/api"
 )
 
@@ -27,7 +26,7 @@ import (
 // retries says what the new tasks of a service get while it is in the given paused state. It also
 // returns the spec of a trial, or nil if the pause has no trials.
 func (c *cluster) retries(s *api.Service, state api.UpdateState) (says *api.Retries, trial *api.TaskSpec) {
-	if c.version < warden.RetriesVersion || s.GetUpdateStatus().GetRebalances() {
+	if s.GetUpdateStatus().GetRebalances() {
 		return nil, nil
 	}
 	says = &api.Retries{}
@@ -74,7 +73,7 @@ func withVersion(list []string, r *api.SecretReference) []string {
 // lostWayBack reports whether the service had a spec to return to, and something that this spec
 // needs was removed.
 func (c *cluster) lostWayBack(s *api.Service) bool {
-	return c.version >= warden.RetriesVersion && c.fallback(s) != nil && c.previous(s) == nil
+	return c.fallback(s) != nil && c.previous(s) == nil
 }
 
 // isTrial reports whether t is a trial of the present pause. A task that already ran before the

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"warden"
 	"warden/api"
 	"warden/store"
 	"warden/store/storetest"
@@ -23,8 +22,8 @@ type logins struct {
 	mostNew int  // the most tasks with the newest version that a pause has had at once
 }
 
-func newLogins(t *testing.T, version uint32, replicas uint64, change func(*api.ServiceSpec)) *logins {
-	l := &logins{twins: newTwins(t, newBedOf(t, version), 1), accepts: []uint64{1}}
+func newLogins(t *testing.T, replicas uint64, change func(*api.ServiceSpec)) *logins {
+	l := &logins{twins: newTwins(t, newBed(t), 1), accepts: []uint64{1}}
 	follow := storetest.Reference(l.secret)
 	follow.Version = 0
 	l.id = l.service("web", replicas, func(s *api.Service) {
@@ -194,7 +193,7 @@ func TestRotationReachesEveryTask(t *testing.T) {
 		{"a person's pin is not lifted", 1, back, "pin 30s rotate release db=- 10s db=2", "rollback_paused chosen", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			l := newLogins(t, warden.ApplyVersion, c.replicas, c.change)
+			l := newLogins(t, c.replicas, c.change)
 			l.play(c.events)
 			if got := l.outcome(); got != c.want {
 				t.Errorf("play(%q) = %q, want %q: %s", c.events, got, c.want, l.picture(l.id))
@@ -206,14 +205,5 @@ func TestRotationReachesEveryTask(t *testing.T) {
 				t.Errorf("%d tasks had the bad value at once, want 1 at most", l.mostNew)
 			}
 		})
-	}
-}
-
-// An older manager could not end the pause, so the new value is not tried.
-func TestOlderManagersKeepThePause(t *testing.T) {
-	l := newLogins(t, warden.RetriesVersion-1, 1, nil)
-	l.play("rotate db=- 10s db=2")
-	if got := l.outcome(); got != "paused" || l.mostNew != 0 || l.status(l.id).Retries != nil {
-		t.Errorf("outcome = %q with %d trials and %v, want a plain pause", got, l.mostNew, l.status(l.id))
 	}
 }

@@ -13,9 +13,7 @@ import (
 )
 
 // The progress of an update is stored in the service's record (api.UpdateStatus). Each step follows
-// from that status and from the tasks, so every leader makes the same decisions. A cluster at apply
-// version 1 has no such status. Its updates never pause, and crashing tasks simply block the
-// rollout.
+// from that status and from the tasks, so every leader makes the same decisions.
 
 // judge looks for new tasks that have failed. If more slots have such a task than the update policy
 // tolerates, judge pauses the update or rolls the service back. Tolerated failures do not block the
@@ -350,7 +348,8 @@ func (r *reconciler) roll(w *want, used []*slot, replicas, vacated int) {
 		running := x.current.GetStatus().GetState() == api.TaskState_TASK_RUNNING
 		switch {
 		case !x.changed || !running:
-		case r.cluster.awaitsNetwork(w, x.current) && !w.hasOlderSecret(x): // a secret cannot wait
+		case w.stranded[x.current.GetId()],
+			r.cluster.awaitsNetwork(w, x.current) && !w.hasOlderSecret(x): // a secret cannot wait
 			stalled = true
 			continue
 		case x.current.Serves():

@@ -111,9 +111,7 @@ func TestAScheduledGlobalJob(t *testing.T) {
 
 func TestAMakersRoundEndsAfterItsTimeout(t *testing.T) {
 	b := newBed(t)
-	b.node("older", b.token, func(n *api.Node) {
-		n.Description = &api.NodeDescription{Executor: "process", SecretMounts: "detached", ApplyVersion: warden.RoundsVersion - 1}
-	})
+	b.node("a", b.token, func(n *api.Node) { n.Description.SecretMounts = "bind" })
 	b.apply(store.Put(&api.Secret{Id: warden.NewID(), Name: "pw", Zones: []string{"default"}}, 0))
 	id := b.scheduled(1, func(s *api.Service) { s.Spec.Task.Makes = &api.Making{Secrets: []string{"pw"}} })
 	b.begin(id)
@@ -121,15 +119,13 @@ func TestAMakersRoundEndsAfterItsTimeout(t *testing.T) {
 	b.wantRound(id, "open")
 	b.after(time.Minute)
 	b.wantRound(id, "took longer than 10m0s (--makes-timeout): no suitable node")
-	b.wantRound(id, "1 node that cannot honour --log-driver, --makes")
+	b.wantRound(id, "1 node that cannot give tasks an identity or /run/next")
 	b.want(id, "")
 }
 
 func TestARoundEndsAtItsTimeLimit(t *testing.T) {
 	b := newBed(t)
-	b.node("a", b.token, func(n *api.Node) {
-		n.Description = &api.NodeDescription{Executor: "process", ApplyVersion: warden.JobLimitsVersion}
-	})
+	b.node("a", b.token)
 	id := b.scheduled(1, func(s *api.Service) {
 		s.Spec.Task.TimeoutNs, s.Spec.Task.Restart = int64(time.Hour), api.RestartCondition_RESTART_ON_FAILURE
 	})

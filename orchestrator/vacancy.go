@@ -94,7 +94,7 @@ func (r *reconciler) survey(w *want, slots []slot) (homeless, older []*api.Task,
 				continue
 			}
 			housed, serves = true, serves || t.Serves()
-			if len(tasks) == 1 && t.GetStatus().GetState() == api.TaskState_TASK_RUNNING && w.changed(t, n) {
+			if len(tasks) == 1 && t.GetStatus().GetState() == api.TaskState_TASK_RUNNING && w.changed(t, n) && !w.stranded[t.GetId()] {
 				older = append(older, t)
 			}
 		}

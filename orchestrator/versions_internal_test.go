@@ -10,15 +10,16 @@ import (
 	"warden/internal/state/fieldrule"
 )
 
-// Without a need, a task would be placed on an older node, which ignores the new field.
+// Without a scheduler.Needs, a task would be placed on a node of the last release, which ignores
+// the new field. Once needsOf asks for that need, exempt the field here.
 func TestEachVersionOfAFieldHasANeed(t *testing.T) {
 	var walk func(protoreflect.MessageDescriptor)
 	walk = func(m protoreflect.MessageDescriptor) {
 		for i := range m.Fields().Len() {
 			f := m.Fields().Get(i)
 			since := fieldrule.Of(f).Since
-			if since > warden.ProgramsVersion && versionNeeds[since] == 0 && !fieldrule.Is(f, fieldrule.Ignored) {
-				t.Errorf("versionNeeds lacks version %d, which %s needs", since, f.FullName())
+			if since > warden.OldestVersion && !fieldrule.Is(f, fieldrule.Ignored) {
+				t.Errorf("needsOf asks for no node of version %d, which %s needs", since, f.FullName())
 			}
 			if f.Message() != nil {
 				walk(f.Message())

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"warden"
 	"warden/api"
 	"warden/store"
 	"warden/store/storetest"
@@ -132,17 +131,6 @@ func TestEachLossIsRecorded(t *testing.T) {
 			})
 		}
 	}
-}
-
-func TestOlderClustersRecordNoLoss(t *testing.T) {
-	b := newBedOf(t, warden.LostVolumesVersion-1)
-	a := b.node("a", b.token)
-	db := b.service("db", 1, mountsData)
-	b.wantHosts(db, "a")
-	b.node("b", b.token)
-	b.evict(a.Id)
-	b.wantHosts(db, "b")
-	b.wantLosses(db, "")
 }
 
 // Only the slots that used a volume lose it. That includes the slot of another service that shares

@@ -3,7 +3,6 @@ package orchestrator_test
 import (
 	"testing"
 
-	"warden"
 	"warden/api"
 	"warden/store"
 	"warden/store/storetest"
@@ -11,21 +10,18 @@ import (
 
 // A deployer of another zone who takes the name of a removed service does not keep that service's
 // volume from its next user, who would otherwise start with an empty volume on another node.
-// While older managers exist, the scheduler follows their rule, by which the name is enough.
 func TestNamesakeInAnotherZoneKeepsNoVolume(t *testing.T) {
-	b, next := afterNamesake(t, warden.ApplyVersion)
+	b, next := afterNamesake(t)
 	b.want(next, "1:assigned@b")
 	if volumes := b.s.View().Volumes(); len(volumes) != 1 || volumes[0].ServiceName != "next" {
 		t.Errorf("the volumes are %v, want one that belongs to the service next", volumes)
 	}
-	b, next = afterNamesake(t, warden.OperatorsVersion-1)
-	b.want(next, "1:assigned@a")
 }
 
 // afterNamesake removes the service db, which leaves a volume on node b, and creates a service db
 // in another zone. It returns the ID of a third service, which asks for the volume.
-func afterNamesake(t *testing.T, version uint32) (*bed, string) {
-	b := newBedOf(t, version)
+func afterNamesake(t *testing.T) (*bed, string) {
+	b := newBed(t)
 	b.node("a", b.token)
 	b.node("b", b.token)
 	db := b.service("db", 1, func(s *api.Service) {

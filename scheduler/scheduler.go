@@ -42,45 +42,15 @@ const (
 
 	Connect   Needs = 1 << (iota - 1) // give a task its own network
 	ShareHost Needs = 1 << (iota - 1) // let a task use the node's network
-	Contain   Needs = 1 << (iota - 1) // apply the container settings in a task's spec
-	NameNode  Needs = 1 << (iota - 1) // add the node's address to a task's /etc/hosts
-	// NewSettings is the ability to apply the settings that api.TaskSpec.NewSetting names.
-	NewSettings Needs = 1 << (iota - 1)
-	Capitals    Needs = 1 << (iota - 1) // accept capitals in the name and the aliases of a service
 
-	RunFile Needs = 1 << (iota - 1) // run an image from a file or folder of the node
-	HighIDs Needs = 1 << (iota - 1) // run a task with a uid or gid above 65535
-	Bridge  Needs = 1 << (iota - 1) // connect a task to the default bridge of a Docker Engine
-	// GrantConfined is the ability to grant SYS_CHROOT, and NET_RAW in the task's own network.
-	GrantConfined Needs = 1 << (iota - 1)
-	ReadAPI       Needs = 1 << (iota - 1) // serve the read-only API in place of the engine's socket
-	// ForbidSetuid is the ability to honour api.Container.NoNewPrivileges.
-	ForbidSetuid Needs = 1 << (iota - 1)
-	// Attach is the ability to connect clients to a program, and to report the ports of its image.
-	Attach Needs = 1 << (iota - 1)
-
-	Identify     Needs = 1 << (iota - 1) // give a task an identity
+	RunFile      Needs = 1 << (iota - 1) // run an image from a file or folder of the node
+	HighIDs      Needs = 1 << (iota - 1) // run a task with a uid or gid above 65535
+	Bridge       Needs = 1 << (iota - 1) // connect a task to the default bridge of a Docker Engine
 	DetachMounts Needs = 1 << (iota - 1) // build a mount that has no path on the host
 	// FollowCharter is the ability to check a task against the charter of a guarded zone.
 	FollowCharter Needs = 1 << (iota - 1)
-	// Renew is the ability to run makers, to forward logs, and to give a task tokens, shares,
-	// secrets as variables, or a tmpfs with an owner.
-	Renew Needs = 1 << (iota - 1)
-	// HonourAllowance is the ability to apply the allowance of a protected service.
-	HonourAllowance Needs = 1 << (iota - 1)
-	// LimitEgress is the ability to enforce the egress list of a zone.
-	LimitEgress Needs = 1 << (iota - 1)
-	// MountHost is the ability to mount the node's /sys at /sys, and to let a mount propagate.
-	MountHost Needs = 1 << (iota - 1)
-	// ReadEarlyPeers is the ability to read a signed order that has api.ServiceSpec.EarlyPeers.
-	ReadEarlyPeers Needs = 1 << (iota - 1)
-	// LimitTime is the ability to stop the task of a job at its time limit.
-	LimitTime Needs = 1 << (iota - 1)
-	// NewOptions is the ability to apply the options that api.TaskSpec.NewOption names.
-	NewOptions Needs = 1 << (iota - 1)
-	// Reload is the ability to run a reload command, to honour the on-change of an identity, and to
-	// run exclusive tasks.
-	Reload Needs = 1 << (iota - 1)
+	// TakeTasks is the ability to take any new task. A node that needs an upgrade lacks it.
+	TakeTasks Needs = 1 << (iota - 1)
 	// LeaseImage is the ability to end a task of an image at the end of its lease, without the
 	// daemon.
 	LeaseImage Needs = 1 << (iota - 1)
@@ -92,36 +62,20 @@ var needs = []struct {
 	need        Needs
 	text, class string
 }{
+	{TakeTasks, "take new tasks: its warden is older than the managers support, so upgrade it", ClassAbility},
 	{FollowCharter, "follow the zone's charter", ClassAbility},
 	{RunHost, `run the image "host"`, ClassAbility}, {RunImage, "run images", ClassAbility},
 	{RunFile, "run images from files", ClassAbility},
 	{LimitHostCPU, "limit CPU", ClassAbility}, {LimitImageCPU, "limit the CPU of images", ClassAbility},
 	{LimitHostMemory, "limit memory", ClassAbility}, {LimitImageMemory, "limit the memory of images", ClassAbility},
 	{Grant, "give tasks capabilities over the node, such as NET_ADMIN: only a Docker Engine does", ClassAbility},
-	{GrantConfined, "give tasks SYS_CHROOT or NET_RAW: its warden is older, and has no Docker Engine", ClassAbility},
 	{HighIDs, "run tasks with a uid or gid above 65535: only a Docker Engine that does not remap users does", ClassAbility},
 	{Bridge, "run an image without a network: only a Docker Engine has a default bridge, " +
 		"so update the service with --network-add bridge", ClassNetwork},
 	{Connect, "connect tasks to networks", ClassNetwork}, {ShareHost, "run tasks on the host network: the zone forbids it", ClassNetwork},
-	{Contain, "confine tasks as the service asks: its warden is older", ClassAbility},
-	{NameNode, "resolve host-gateway: its warden is older", ClassAbility},
-	{Capitals, "accept capitals in the name or the aliases of a service: its warden is older", ClassAbility},
-	{ReadAPI, "serve the read-only API in place of the Docker socket: its warden is older", ClassAbility},
-	{ForbidSetuid, "honour no-new-privileges: its warden is older", ClassAbility},
-	{Attach, "attach clients or publish all ports of an image: its warden is older", ClassAbility},
-	{Identify, "give tasks an identity: its warden is older", ClassAbility},
-	{Renew, "honour --log-driver, --makes, --audience, volume-opt, a tmpfs's owner or env= of a secret: its warden is older", ClassAbility},
-	{HonourAllowance, "honour the allowance of a protected service: its warden is older", ClassAbility},
-	{LimitEgress, "enforce the zone's egress list: its warden is older", ClassAbility},
-	{MountHost, "mount its /sys at /sys, or let a mount propagate: its warden is older", ClassAbility},
-	{ReadEarlyPeers, "read the signed order of the service: its warden is older", ClassAbility},
-	{LimitTime, "honour --job-timeout: its warden is older", ClassAbility},
-	{NewOptions, "honour +lf in syslog-address, or all options of the service's shares: its warden is older", ClassAbility},
-	{Reload, "honour --exclusive, --shared-writes, --reload-cmd, or on-change of --identity-files: its warden is older", ClassAbility},
 	{LeaseImage, "honour --exclusive-lease: its Docker Engine would keep the task running if the daemon hangs, " +
 		"so use a node with --executor process", ClassAbility},
 	{DetachMounts, "give tasks an identity or /run/next: its kernel does not support detached mounts", ClassAbility},
-	{NewSettings, "apply all settings of the service: its warden is older", ClassAbility},
 }
 
 // Port is a port on a node that a task uses exclusively.
@@ -289,13 +243,16 @@ const (
 	ClassGeneric    = "generic-resource"
 	// A node seemed to fit, but the store refused the placement repeatedly.
 	ClassRefused = "refused"
+	// The slot's running task is on a node that needs an upgrade, and no other node fits. The
+	// orchestrator gives this class, and never asks for a node for such a task.
+	ClassUpgrade = "upgrade"
 	ClassOther   = "other"
 )
 
 // Classes lists all classes, in roughly the order of the filters.
 var Classes = []string{ClassNoNodes, ClassZone, ClassSecretZone, ClassInactive, ClassDown, ClassVolume, ClassHeld,
 	ClassAbility, ClassNetwork, ClassConstraint, ClassPlatform, ClassAffinity, ClassMaxPerNode, ClassWriter, ClassDisk,
-	ClassPort, ClassFull, ClassAddress, ClassCPU, ClassMemory, ClassGeneric, ClassRefused, ClassOther}
+	ClassPort, ClassFull, ClassAddress, ClassCPU, ClassMemory, ClassGeneric, ClassRefused, ClassUpgrade, ClassOther}
 
 // FailuresMax is a threshold. Once a service has recently failed this often on a node, the
 // scheduler prefers other nodes for that service.
