@@ -23,6 +23,7 @@ import (
 	"warden/api"
 	"warden/ca"
 	"warden/clusterkeys"
+	"warden/internal/releases"
 	"warden/internal/state/allowance"
 	"warden/join"
 	"warden/peers"
@@ -137,9 +138,10 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 	if err := checkGuard(v, t, a.GuardPin, a.KeptGuardPin); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	if a.ApplyVersion < warden.RootsVersion && v.Cluster().GetRootRotation().UnderWay() {
-		return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "the cluster is replacing its root CA, and this host's version of Warden cannot follow that"),
-			"install the version of Warden that the managers run")
+	if a.ApplyVersion < warden.OldestVersion {
+		return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "the joining host runs release %s, and a new node needs %s or newer",
+			releases.Of(a.ApplyVersion), releases.Of(warden.OldestVersion)),
+			"install the version of Warden that the managers run, restart the daemon, and join again; the token was not used")
 	}
 	if t.Role == api.Role_ROLE_MANAGER {
 		if err := v.KnowsRules(a.ApplyVersion); err != nil {
@@ -201,9 +203,6 @@ func (r *Registrar) joiner(n *api.Node, a join.Admission) *api.Actor {
 
 // withdraw cancels the join of a node that could not finish joining.
 func (r *Registrar) withdraw(ctx context.Context, n *api.Node, a join.Admission) (*api.JoinGrant, error) {
-	if r.cfg.Store.View().ApplyVersion() < warden.WithdrawVersion {
-		return nil, warden.Errorf(warden.CodeUnsupported, "taking back the join of node "+n.Id, "a manager runs an earlier version, which does not support this")
-	}
 	_, err := r.cfg.Propose(ctx, store.NamedCommand("withdraw join", r.joiner(n, a),
 		&api.Operation{Of: &api.Operation_WithdrawJoin{WithdrawJoin: &api.WithdrawJoin{NodeId: n.Id}}}))
 	if err != nil {
@@ -258,7 +257,7 @@ func receivedFirstLeaf(n *api.Node, joinKeyHash [32]byte) bool {
 // issueFirst issues the leaf that a node joins with, and sets it in n.
 func (r *Registrar) issueFirst(authority *ca.Authority, n *api.Node, a join.Admission, v *store.View) error {
 	n.LeafGeneration = v.Cluster().IssuingGeneration
-	vetted, err := r.issueInto(authority, n, a.Parsed, v, a.ApplyVersion, time.Now())
+	vetted, err := r.issueInto(authority, n, a.Parsed, v, a.ApplyVersion < warden.OldestVersion, time.Now())
 	if err != nil {
 		return err
 	}
@@ -268,13 +267,17 @@ func (r *Registrar) issueFirst(authority *ca.Authority, n *api.Node, a join.Admi
 }
 
 // issueInto issues the leaf that the record n describes, and stores the leaf in n. Only the CSR's
-// public key is used. known is the newest apply version that the node supports.
-func (r *Registrar) issueInto(authority *ca.Authority, n *api.Node, csr *ca.CSR, v *store.View, known uint32, now time.Time) (*ca.Vetted, error) {
-	vetted, err := authority.Vet(ca.Request{
+// public key is used. mayBeOld is false if the node is known to need no upgrade.
+func (r *Registrar) issueInto(authority *ca.Authority, n *api.Node, csr *ca.CSR, v *store.View, mayBeOld bool,
+	now time.Time) (*ca.Vetted, error) {
+	request := ca.Request{
 		Parsed: csr, NodeID: n.Id, Role: n.LeafRole.Word(), Zone: n.LeafZone, TTL: time.Duration(v.Cluster().LeafTtlNs),
-		ClientOnly: min(known, v.ApplyVersion()) < warden.ServingVersion,
-		DNSName:    min(known, v.ApplyVersion()) >= warden.OutsidersVersion && r.needsDNSName(v.Cluster()),
-	}, now)
+		DNSName: r.needsDNSName(v.Cluster()),
+	}
+	if mayBeOld {
+		fitToRelease(&request, n)
+	}
+	vetted, err := authority.Vet(request, now)
 	if err != nil {
 		return nil, err
 	}
@@ -282,11 +285,9 @@ func (r *Registrar) issueInto(authority *ca.Authority, n *api.Node, csr *ca.CSR,
 	if err != nil {
 		return nil, err
 	}
-	if v.ApplyVersion() >= warden.ServingVersion {
-		_, end := vetted.Validity()
-		n.Issued = clusterkeys.Remember(n.Issued, &api.IssuedCertificate{Serial: vetted.Serial(), NotAfterNs: end.UnixNano(), Generation: n.LeafGeneration}, now)
-		n.Issued = n.Issued[max(0, len(n.Issued)-warden.IssuedMax):]
-	}
+	_, end := vetted.Validity()
+	n.Issued = clusterkeys.Remember(n.Issued, &api.IssuedCertificate{Serial: vetted.Serial(), NotAfterNs: end.UnixNano(), Generation: n.LeafGeneration}, now)
+	n.Issued = n.Issued[max(0, len(n.Issued)-warden.IssuedMax):]
 	return vetted, nil
 }
 

@@ -28,6 +28,19 @@ func TestTheHintForAUsedUpTokenNamesItsZone(t *testing.T) {
 	}
 }
 
+func TestAnOldDaemonCannotJoin(t *testing.T) {
+	token := storetest.Token(api.Role_ROLE_WORKER)
+	s := storetest.New(t, store.Wrap(storetest.Cluster(warden.NewID())), store.Wrap(token))
+	r := admission.New(admission.Config{Store: s, Propose: s.Propose, Logger: slog.New(slog.DiscardHandler)})
+	_, err := r.Admit(t.Context(), join.Admission{TokenID: token.Id, ApplyVersion: 1})
+	if warden.CodeOf(err) != warden.CodeUnsupported || !strings.Contains(err.Error(), "runs release 0.1") {
+		t.Errorf("Admit(release 0.1) = %v, want [unsupported] with the release", err)
+	}
+	if uses := s.View().Token(token.Id).Uses; uses != 0 {
+		t.Errorf("the token has %d uses, want 0", uses)
+	}
+}
+
 // withNode returns a registrar of a cluster that has the node, and the records of the node that the
 // registrar proposes. Each proposal fails.
 func withNode(t *testing.T, n *api.Node) (*admission.Registrar, *[]*api.Node) {

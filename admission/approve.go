@@ -23,8 +23,6 @@ func (r *Registrar) approve(ctx context.Context, a join.Admission) (*api.JoinGra
 		nodes, t := v.NodesByKey(a.KeyHash[:]), v.Token(a.TokenID)
 		i := slices.IndexFunc(nodes, func(n *api.Node) bool { return n.HasKey(a.KeyHash) })
 		switch {
-		case v.ApplyVersion() < warden.ApprovalsVersion:
-			return nil, warden.Errorf(warden.CodeUnsupported, op, "a manager runs an earlier version, which does not support this")
 		case t == nil:
 			return nil, warden.Errorf(warden.CodeUnknownToken, op, "the token does not exist")
 		case i < 0:

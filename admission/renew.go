@@ -3,8 +3,6 @@ package admission
 import (
 	"bytes"
 	"context"
-	"crypto/x509"
-	"slices"
 	"time"
 
 	"warden"
@@ -62,7 +60,7 @@ func (r *Registrar) Renew(ctx context.Context, nodeID string, keyHash [32]byte, 
 		if next.LeafRole == api.Role_ROLE_MANAGER {
 			next.LeafDekGeneration = v.Cluster().DekGeneration
 		}
-		if _, err := r.issueInto(authority, next, parsed, v, knownVersion(n), time.Now()); err != nil {
+		if _, err := r.issueInto(authority, next, parsed, v, true, time.Now()); err != nil {
 			return nil, warden.Wrap(op, err)
 		}
 		res, err := r.cfg.Propose(ctx, r.command("renew certificate", store.Put(next, n.Meta.Version)))
@@ -80,24 +78,6 @@ func (r *Registrar) Renew(ctx context.Context, nodeID string, keyHash [32]byte, 
 			Chain: authority.Chain(next.Leaf), Role: next.LeafRole, Zone: next.LeafZone, Lock: clusterkeys.LockStateOf(v.Cluster()), Managers: peers.List(r.cfg.Store.View()),
 		}, nil
 	}
-}
-
-// knownVersion returns the newest apply version that the node is known to support. A node that died
-// before its first session has not described itself. The profile of its leaf then shows the version
-// that the node reported when it joined.
-func knownVersion(n *api.Node) uint32 {
-	if n.Description != nil {
-		return n.Description.ApplyVersion
-	}
-	switch leaf, err := x509.ParseCertificate(n.Leaf); {
-	case err != nil:
-		return 0
-	case len(leaf.DNSNames) > 0:
-		return warden.OutsidersVersion
-	case n.LeafRole == api.Role_ROLE_WORKER && slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageServerAuth):
-		return warden.ServingVersion
-	}
-	return 0
 }
 
 // Prove commits a node's next key as its current key. Call it after a handshake has proved that the

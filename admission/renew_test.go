@@ -29,9 +29,9 @@ func check[T any](v T, err error) T {
 	return v
 }
 
-// A worker that died before its first session renews to the profile that it joined with: the newest
-// one that its version accepts.
-func TestRenewalBeforeTheFirstSession(t *testing.T) {
+// A worker renews to the newest profile that its release accepts. If it died before its first
+// session, it keeps the profile that it joined with.
+func TestRenewalFitsTheReleaseOfTheWorker(t *testing.T) {
 	record, _, err := clusterkeys.NewRecord(warden.NewID(), clusterkeys.Maker{Now: time.Now(), LeafTTL: warden.LeafTTLDefault})
 	if err != nil {
 		t.Fatal(err)
@@ -57,15 +57,23 @@ func TestRenewalBeforeTheFirstSession(t *testing.T) {
 	token := storetest.Token(api.Role_ROLE_WORKER)
 	storetest.Propose(t, s, append(clusterkeys.EndRotation(s.View(), time.Now()), store.Put(token, 0))...)
 
-	for _, version := range []uint32{warden.ServingVersion - 1, warden.ServingVersion, warden.OutsidersVersion} {
+	for _, c := range []struct {
+		version       uint32
+		serves, named bool
+	}{{0, false, false}, {4, true, false}, {12, true, true}, {warden.ApplyVersion, true, true}} {
 		csr := check(ca.ParseCSR(check(ca.NewCSR(check(ca.NewKey())))))
-		grant := check(r.Admit(t.Context(), join.Admission{TokenID: token.Id, Parsed: csr, KeyHash: csr.KeyHash, Hostname: "w", IP: netip.MustParseAddr("192.0.2.1"), ApplyVersion: version}))
-		renewed := check(r.Renew(t.Context(), grant.NodeId, csr.KeyHash, check(ca.NewCSR(check(ca.NewKey()))), "it has expired"))
-		for when, der := range map[string][]byte{"join": grant.Chain[0], "renewal": renewed.Chain[0]} {
-			leaf := check(x509.ParseCertificate(der))
+		a := join.Admission{TokenID: token.Id, Parsed: csr, KeyHash: csr.KeyHash, Hostname: "w", IP: netip.MustParseAddr("192.0.2.1"),
+			ApplyVersion: warden.ApplyVersion}
+		id := check(r.Admit(t.Context(), a)).NodeId
+		for _, d := range []*api.NodeDescription{{Hostname: "w", ApplyVersion: c.version}, nil} {
+			n := api.Clone(s.View().Node(id))
+			n.Description = d
+			storetest.Propose(t, s, store.Put(n, n.Meta.Version))
+			renewed := check(r.Renew(t.Context(), id, csr.KeyHash, check(ca.NewCSR(check(ca.NewKey()))), "it has expired"))
+			leaf := check(x509.ParseCertificate(renewed.Chain[0]))
 			serves, named := slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageServerAuth), len(leaf.DNSNames) > 0
-			if serves != (version >= warden.ServingVersion) || named != (version >= warden.OutsidersVersion) {
-				t.Errorf("the %s of a worker of version %d: serverAuth = %t, DNS name = %t", when, version, serves, named)
+			if serves != c.serves || named != c.named {
+				t.Errorf("Renew(version %d, description %v): serverAuth = %t, DNS name = %t", c.version, d, serves, named)
 			}
 		}
 	}

@@ -84,8 +84,8 @@ type Request struct {
 	// ClientOnly restricts a worker's leaf to client authentication. The first release refuses any
 	// other leaf for a worker.
 	ClientOnly bool
-	// DNSName adds the DNS name NODE.CLUSTER.invalid to the leaf. Nodes older than
-	// warden.OutsidersVersion refuse such a leaf.
+	// DNSName adds the DNS name NODE.CLUSTER.invalid to the leaf. Nodes before release 0.3
+	// refuse such a leaf.
 	DNSName bool
 }
 

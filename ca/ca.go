@@ -30,7 +30,7 @@
 //
 // Arcs under 2.25 are UUIDs (ITU-T X.667) and need no registration. Leaves allow client and server
 // authentication, as the SPIFFE X.509-SVID specification requires. A worker's leaf allows only
-// client authentication if the worker or a manager is too old to accept both. Under CAs that
+// client authentication if the worker is too old to accept both. Under CAs that
 // constrain DNS names, a leaf also has the DNS name <id>.<cluster>.invalid; dnsname.go explains
 // why.
 //

@@ -39,7 +39,7 @@ type nameConstraints struct {
 }
 
 // HasOtherConstraints reports whether the CA has a critical name constraint on directory names or
-// another rare form of name. Nodes before warden.OutsidersVersion refuse a chain with such a CA.
+// another rare form of name. Nodes before release 0.3 refuse a chain with such a CA.
 func HasOtherConstraints(c *x509.Certificate) bool {
 	return slices.ContainsFunc(c.UnhandledCriticalExtensions, nameConstraintsOID.Equal)
 }

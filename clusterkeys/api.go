@@ -35,13 +35,9 @@ func APICA(c *api.Cluster) (*x509.Certificate, crypto.Signer, error) {
 	return cert, key, warden.Wrap(op, err)
 }
 
-// nextAPICA gives c a new API CA, whose key is sealed with c's keyset. It does nothing below the
-// apply version of the API CA.
+// nextAPICA gives c a new API CA, whose key is sealed with c's keyset.
 func nextAPICA(c *api.Cluster) error {
 	const op = "making a new API CA"
-	if c.ApplyVersion < warden.DockerTLSVersion {
-		return nil
-	}
 	ks, err := secrets.ParseKeyset(c.Keyset)
 	if err != nil {
 		return warden.Wrap(op, err)

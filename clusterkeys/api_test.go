@@ -40,13 +40,16 @@ func TestAPICAIsReplaced(t *testing.T) {
 	expect("after a removal", true)
 }
 
-func TestAPICAWaitsForItsVersion(t *testing.T) {
+func TestCompleteRecordAddsTheKeysThatAnOldRecordLacks(t *testing.T) {
 	record := api.Clone(newCluster(t).store.View().Cluster())
-	record.ApiCaCert, record.SealedApiCaKey = nil, nil
-	for _, version := range []uint32{warden.DockerTLSVersion - 1, warden.DockerTLSVersion} {
-		record.ApplyVersion = version
-		if err := CompleteRecord(record); err != nil || (len(record.ApiCaCert) > 0) != (version == warden.DockerTLSVersion) {
-			t.Errorf("CompleteRecord(version %d) = %v with a certificate of %d bytes", version, err, len(record.ApiCaCert))
-		}
+	record.ApiCaCert, record.SealedApiCaKey, record.SealedAuditKey, record.AuditKeys = nil, nil, nil, nil
+	if err := CompleteRecord(record); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := APICA(record); err != nil {
+		t.Errorf("APICA(a completed record) = %v, want a CA", err)
+	}
+	if _, err := AuditSigner(record); err != nil {
+		t.Errorf("AuditSigner(a completed record) = %v, want a key", err)
 	}
 }

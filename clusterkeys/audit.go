@@ -33,7 +33,8 @@ func AuditSigner(c *api.Cluster) (*audit.Signer, error) {
 	return audit.NewSigner(c.Id, c.AuditEpoch, seed)
 }
 
-// CompleteRecord adds to c the keys that its apply version requires and that it lacks.
+// CompleteRecord adds the keys that the record of an older release lacks. The apply version in c
+// must be warden.OldestVersion or higher.
 func CompleteRecord(c *api.Cluster) error {
 	if len(c.SealedApiCaKey) == 0 {
 		if err := nextAPICA(c); err != nil {
@@ -54,13 +55,9 @@ func NextEpoch(c *api.Cluster) error {
 	return cmp.Or(nextAuditKey(c), nextAPICA(c))
 }
 
-// nextAuditKey gives c a new audit key, sealed with c's keyset. It does nothing below the apply
-// version of the audit log.
+// nextAuditKey gives c a new audit key, sealed with c's keyset.
 func nextAuditKey(c *api.Cluster) error {
 	const op = "making a new audit key"
-	if c.ApplyVersion < warden.AuditVersion {
-		return nil
-	}
 	ks, err := secrets.ParseKeyset(c.Keyset)
 	if err != nil {
 		return warden.Wrap(op, err)

@@ -1,14 +1,15 @@
 package clusterkeys
 
 import (
+	"bytes"
 	"slices"
-	"strings"
 	"time"
 
 	"warden"
 	"warden/api"
 	"warden/ca"
 	"warden/internal/keys/sealedkeys"
+	"warden/internal/namelist"
 	"warden/secrets"
 	"warden/store"
 )
@@ -39,35 +40,33 @@ func keepChain(c *api.Cluster, given *api.RootChain, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if c.ApplyVersion >= warden.OutsidersVersion {
-		c.RootChain = given
-	}
+	c.RootChain = given
 	return authority.CheckAbove(above, now)
 }
 
-// checkNodesKnow refuses a CA with name constraints that some nodes are too old to handle, because
-// those nodes would be cut off. Errors: CodeUnsupported.
-func checkNodesKnow(v *store.View, c *api.Cluster, next *CA) error {
-	cas, err := ca.ParseChain([][]byte{next.issuing, next.root})
-	if err != nil || !slices.ContainsFunc(cas, ca.HasOtherConstraints) {
-		return err
+// checkNodesFollow refuses another root, or a chain with a new kind of name constraint, while a
+// node needs an upgrade. Such a node might refuse the chain, and would be cut off. Any other new
+// issuing CA passes, so that its replacement after an eviction never waits. Errors: CodeUnsupported.
+func checkNodesFollow(v *store.View, c *api.Cluster, next *CA) error {
+	isConstrained := func(issuing, root []byte) bool {
+		cas, err := ca.ParseChain([][]byte{issuing, root})
+		return err == nil && slices.ContainsFunc(cas, ca.HasOtherConstraints)
+	}
+	gainsConstraint := isConstrained(next.issuing, next.root) && !isConstrained(c.IssuingCert, c.RootCert)
+	if bytes.Equal(next.root, c.RootCert) && !gainsConstraint {
+		return nil
 	}
 	var old []string
 	for _, n := range v.Nodes() {
-		if n.GetDescription().GetApplyVersion() < warden.OutsidersVersion {
+		if n.NeedsUpgrade() {
 			old = append(old, n.Hostname)
 		}
 	}
-	if len(old) == 0 && c.ApplyVersion >= warden.OutsidersVersion {
+	if len(old) == 0 {
 		return nil
 	}
 	slices.Sort(old)
 	const named = 5
-	if len(old) > named {
-		old = append(old[:named], "and others")
-	} else if len(old) == 0 {
-		old = []string{"a manager"}
-	}
-	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the CA has a critical constraint on directory names or other rare names, and these nodes are not known to support it: %s", strings.Join(old, ", ")),
-		"upgrade and start them first, or remove them")
+	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "these nodes need an upgrade, and might refuse the new CA: %s",
+		namelist.Some(old, named)), "upgrade and start them first, or remove them")
 }

@@ -55,8 +55,8 @@ func crossNeedsDNSName(c *api.Cluster) bool {
 }
 
 // ForAllVersions wraps own, which returns this manager's certificate. The wrapper returns the
-// certificate to present at the manager's port. Workers older than warden.OutsidersVersion refuse a
-// leaf with a DNS name, and such a host may join at any time. So the port presents a second leaf
+// certificate to present at the manager's port. Workers of the releases 0.1 and 0.2 refuse a leaf
+// with a DNS name, and keep their sessions until their upgrade. So the port presents a second leaf
 // that lacks only that name. No record stores the serial of the second leaf. That leaf is revoked
 // together with its issuing CA, which is replaced whenever a manager is removed.
 //

@@ -73,19 +73,17 @@ func nextIssuing(ctx context.Context, c *api.Cluster, now time.Time) error {
 // distrustIssuing distrusts the current issuing CA and advances the generation. From then on, a
 // leaf from that CA is accepted only if the node's record holds its key.
 func distrustIssuing(c *api.Cluster, now time.Time) error {
-	if c.ApplyVersion >= warden.RootsVersion {
-		cert, err := x509.ParseCertificate(c.IssuingCert)
-		if err != nil {
-			return err
-		}
-		old, err := IssuedAs(c.IssuingCert, c.IssuingGeneration)
-		if err != nil {
-			return err
-		}
-		old.RevokedNs = now.UnixNano()
-		c.OldIssuers = Remember(c.OldIssuers, old, now)
-		c.DistrustedKeys = append(c.DistrustedKeys, sum(cert.RawSubjectPublicKeyInfo)...)
+	cert, err := x509.ParseCertificate(c.IssuingCert)
+	if err != nil {
+		return err
 	}
+	old, err := IssuedAs(c.IssuingCert, c.IssuingGeneration)
+	if err != nil {
+		return err
+	}
+	old.RevokedNs = now.UnixNano()
+	c.OldIssuers = Remember(c.OldIssuers, old, now)
+	c.DistrustedKeys = append(c.DistrustedKeys, sum(cert.RawSubjectPublicKeyInfo)...)
 	c.DistrustedIssuers = append(c.DistrustedIssuers, sum(c.IssuingCert)...)
 	c.IssuingExposed, c.CrossCert, c.CrossCrl = false, nil, nil
 	c.IssuingGeneration++

@@ -306,14 +306,40 @@ func TestForbiddenChains(t *testing.T) {
 	c.rotate(stranger, warden.CodeInvalid)
 }
 
-// Nodes enforce a critical directory-name constraint, which older nodes would refuse altogether.
-func TestDirectoryConstraintOnNodes(t *testing.T) {
+func TestANewChainWaitsForTheUpgradeOfAllNodes(t *testing.T) {
 	old := storetest.Manager(warden.NewID())
-	old.Description = &api.NodeDescription{ApplyVersion: warden.OutsidersVersion - 1}
+	old.Hostname, old.Description = "behind", &api.NodeDescription{ApplyVersion: warden.OldestVersion - 1}
 	c := newCluster(t, old)
-	c.rotate(newOrgCA(t, "Top", nil, nil, directoryConstraint(t, true, true, organisation(c.id))).withKey(t), warden.CodeUnsupported)
+	err := c.try(newOrgCA(t, "Top", nil, nil, nil).withKey(t))
+	if warden.CodeOf(err) != warden.CodeUnsupported || !strings.Contains(err.Error(), "behind") {
+		t.Errorf("NextCA(another root) = %v, want [unsupported] with the name of the node", err)
+	}
 
-	c = newCluster(t)
+	record := c.record()
+	constrained := newOrgCA(t, "Top", nil, nil, directoryConstraint(t, true, true, organisation(c.id))).cert.Raw
+	has := &api.Cluster{RootCert: record.RootCert, IssuingCert: constrained}
+	for name, x := range map[string]struct {
+		from    *api.Cluster
+		issuing []byte
+		want    warden.Code
+	}{
+		"a plain issuing CA":       {record, record.IssuingCert, ""},
+		"the first constraint":     {record, constrained, warden.CodeUnsupported},
+		"a constraint that it has": {has, constrained, ""},
+	} {
+		if err := checkNodesFollow(c.store.View(), x.from, &CA{root: record.RootCert, issuing: x.issuing}); warden.CodeOf(err) != x.want {
+			t.Errorf("checkNodesFollow(%s) = %v, want [%s]", name, err, x.want)
+		}
+	}
+
+	if _, _, err := c.keys.RotateKeys(t.Context(), tester, 0); err != nil || c.record().IssuingGeneration == record.IssuingGeneration {
+		t.Errorf("RotateKeys() = %v, want a new issuing CA", err)
+	}
+}
+
+// Nodes enforce a critical directory-name constraint.
+func TestDirectoryConstraintOnNodes(t *testing.T) {
+	c := newCluster(t)
 	banned := organisation(c.id, ca.RoleWorker)
 	banned.CommonName = warden.NewID()
 	c.rotate(newOrgCA(t, "Top", nil, nil, directoryConstraint(t, true, false, banned)).withKey(t), "")

@@ -48,7 +48,7 @@ func (k *Keys) replaceCA(ctx context.Context, c *api.Cluster, r *api.RotateCAReq
 	if err != nil {
 		return err
 	}
-	if err := checkNodesKnow(k.cfg.Store.View(), c, next); err != nil {
+	if err := checkNodesFollow(k.cfg.Store.View(), c, next); err != nil {
 		return err
 	}
 	if bytes.Equal(next.root, c.RootCert) {

@@ -124,8 +124,8 @@ func (k *Keys) rotateIssuing(ctx context.Context, actor *api.Actor) error {
 	return warden.Wrap("rotating the issuing CA", k.changeCluster(ctx, actor, "rotate issuing CA", func(c *api.Cluster) error {
 		c.SealedNextKey, c.IssuingCsr = nil, nil
 		err := nextIssuing(ctx, c, time.Now())
-		if err == nil || c.ApplyVersion < warden.RootsVersion {
-			return err
+		if err == nil {
+			return nil
 		}
 		k.cfg.Logger.Warn("could not replace the issuing CA, whose key a removed manager knows", "error", err)
 		c.IssuingExposed = true

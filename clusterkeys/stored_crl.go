@@ -13,10 +13,9 @@ import (
 const storedListMax = 64 << 10
 
 // keepRootList stores in the record the list that wardenctl has signed with an offline root key. It
-// does nothing if der is empty or some managers are too old for stored lists. Errors: those of
-// checkList.
+// does nothing if der is empty. Errors: those of checkList.
 func keepRootList(c *api.Cluster, der []byte, now time.Time) error {
-	if len(der) == 0 || c.ApplyVersion < warden.OutsidersVersion {
+	if len(der) == 0 {
 		return nil
 	}
 	if c.RootPlace != api.RootPlace_ROOT_PLACE_FILE {
@@ -28,7 +27,7 @@ func keepRootList(c *api.Cluster, der []byte, now time.Time) error {
 
 // keepCrossList is like keepRootList, but stores the final list of the root that is being replaced.
 func keepCrossList(c *api.Cluster, der []byte, replaced []*api.IssuedCertificate, now time.Time) error {
-	if len(der) == 0 || c.ApplyVersion < warden.OutsidersVersion {
+	if len(der) == 0 {
 		return nil
 	}
 	c.CrossCrl = der

@@ -81,16 +81,3 @@ func TestLastListOfAnOldRoot(t *testing.T) {
 	trust.Accepts(t, pemOf("CERTIFICATE", c.nodeChain(ca.RoleWorker)[0], c.record().CrossCert))
 	trust.Refuses(t, removed, "is revoked", "unable to get certificate CRL")
 }
-
-// The record gets no field that older managers do not know.
-func TestOutsidersWaitForTheVersion(t *testing.T) {
-	c := newCluster(t)
-	root := c.offlineRoot()
-	for _, r := range []*api.RotateCARequest{c.listOf(root, time.Now()), newOrgCA(t, "Low", newOrgCA(t, "Top", nil, nil, nil), nil, nil).withKey(t)} {
-		record := api.Clone(c.record())
-		record.ApplyVersion, record.RootChain, record.CrossCrl = warden.OutsidersVersion-1, nil, nil
-		if err := c.keys.NextCA(t.Context(), record, r, tester); err != nil || record.RootChain != nil || len(record.RootCrl)+len(record.CrossCrl) > 0 {
-			t.Errorf("NextCA() = %v, with the chain %v and %d bytes of lists; want none", err, record.RootChain, len(record.RootCrl)+len(record.CrossCrl))
-		}
-	}
-}

@@ -27,7 +27,7 @@ func (k *Keys) TendWorkloadCA(ctx context.Context) error {
 func (k *Keys) tendWorkloadCA(ctx context.Context, v *store.View, now time.Time) error {
 	action, change := "create workload CA", identity.Create
 	w, reason := v.Cluster().GetWorkloadCa(), "a service asks for an identity"
-	lacksKey := len(w.GetTokenKey()) == 0 && v.ApplyVersion() >= warden.AudiencesVersion &&
+	lacksKey := len(w.GetTokenKey()) == 0 &&
 		slices.ContainsFunc(v.Zones(), func(z *api.Zone) bool { return len(identity.Audiences(z)) > 0 })
 	switch due := identity.Due(w, v.Tombstones(), now); {
 	case due != nil:
@@ -40,7 +40,7 @@ func (k *Keys) tendWorkloadCA(ctx context.Context, v *store.View, now time.Time)
 		change = func(*api.Cluster, uint64, time.Time) error { return nil }
 	case lacksKey:
 		reason = "a zone allows an audience"
-	case w != nil || v.ApplyVersion() < warden.IdentityVersion || !slices.ContainsFunc(v.Services(), AsksForIdentity):
+	case w != nil || !slices.ContainsFunc(v.Services(), AsksForIdentity):
 		return nil
 	}
 	// An evicted manager that is still a member of raft would get the new key through the log.
