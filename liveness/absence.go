@@ -118,7 +118,7 @@ func (t *Table) absence(v *store.View, nodeID string) api.Absence {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch c := t.claims[nodeID]; {
-	case c.left, c.leaving, t.offline[nodeID], n.GetRestored(), v.ApplyVersion() < warden.SilenceVersion:
+	case c.left, c.leaving, t.offline[nodeID], n.GetRestored():
 		return api.Absence_ABSENCE_FINAL
 	case t.overload.held[nodeID] && !t.brake.caught[nodeID].absence.Held():
 		return api.Absence_ABSENCE_BRAKED

@@ -99,8 +99,9 @@ func (l *Leader) Report(ctx context.Context, from string, req *api.ReportRequest
 					l.described.Refund(d.NodeId)
 				}
 			}
-			// These errors do not depend on the content of the command.
-			refused := []warden.Code{warden.CodeClock, warden.CodeUnavailable, warden.CodeTimeout}
+			// These errors do not depend on the content of the command. A paused cluster answers
+			// CodeUnsupported, and needs the managers' reports to end its pause.
+			refused := []warden.Code{warden.CodeClock, warden.CodeUnavailable, warden.CodeTimeout, warden.CodeUnsupported}
 			if len(req.Tasks) > 0 || !l.cfg.Store.IsLeader() || !slices.Contains(refused, warden.CodeOf(err)) {
 				return nil, err
 			}

@@ -82,7 +82,13 @@ func TestNodeIsDownWithoutASession(t *testing.T) {
 		l.Begin(start)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go l.Run(ctx)
+		go func() { // like Leader.Run, without the brake
+			for warden.Sleep(ctx, warden.ReportPeriod) {
+				l.mu.Lock()
+				l.noticeAll(time.Now())
+				l.mu.Unlock()
+			}
+		}()
 		go func() {
 			for ; ctx.Err() == nil; warden.Sleep(ctx, warden.ReportPeriod) {
 				l.Take("a", &api.ReportRequest{}, time.Now())

@@ -2,7 +2,6 @@ package manager
 
 import (
 	"context"
-	"net"
 	"net/netip"
 	"strconv"
 	"time"
@@ -32,7 +31,7 @@ func (m *Manager) keepAddress(ctx context.Context) error {
 		case <-tick.C:
 		}
 		n := m.store.View().Node(m.cfg.NodeID)
-		if !m.lease.Ready() || n.EffectiveRole() != api.Role_ROLE_MANAGER || n.Address == "" {
+		if !m.lease.Ready() || n.EffectiveRole() != api.Role_ROLE_MANAGER || n.Address == "" || awaitsRaise(m.store.View()) {
 			continue
 		}
 		next := m.cfg.Address(n.Address)
@@ -62,13 +61,8 @@ func (m *Manager) readdress(ctx context.Context, n *api.Node, address string) er
 
 // completed implements control.Config.Address. It returns the address of a node that is being
 // promoted, from the address that the node reports and the IP address that a manager saw it connect
-// from. A node of an earlier version may report 0.0.0.0, which counts as no host.
+// from.
 func completed(given, seen string) (string, error) {
-	if host, port, err := net.SplitHostPort(given); err == nil {
-		if ip, err := netip.ParseAddr(host); err == nil && ip.IsUnspecified() {
-			given = ":" + port
-		}
-	}
 	ip, _ := netip.ParseAddr(seen)
 	return advertise.Host{Port: strconv.Itoa(warden.DefaultPort), Seen: ip.Unmap()}.Address(given)
 }

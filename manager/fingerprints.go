@@ -12,8 +12,11 @@ import (
 
 // keepFingerprints makes the fingerprints of stolen values that no eviction has made: after a
 // change of the leader, an upgrade or a restore. It runs while this manager leads. It wakes every
-// minute, and on a change of the cluster's record, which holds the apply version.
+// minute, and on a change of the cluster's record.
 func (m *Manager) keepFingerprints(ctx context.Context) {
+	if !awaitRaise(ctx, m.store) {
+		return
+	}
 	w := m.store.Watch(api.Kind_KIND_CLUSTER)
 	defer w.Close()
 	for {

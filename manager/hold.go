@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"warden"
 	"warden/api"
 	"warden/orchestrator"
 	"warden/store"
@@ -18,11 +19,28 @@ const (
 	listsTime   = 10 * time.Second // for all nodes together
 )
 
-// awaitResume waits until the cluster is not held. It returns false if ctx ends first.
+// awaitResume waits until the cluster is neither paused nor held. It returns false if ctx ends
+// first.
 func (m *Manager) awaitResume(ctx context.Context) bool {
-	w := m.store.Watch(api.Kind_KIND_CLUSTER)
+	return awaitRaise(ctx, m.store) && awaitCluster(ctx, m.store, func(v *store.View) bool { return !v.Held() })
+}
+
+// awaitRaise waits until the cluster has reached warden.OldestVersion, and returns false if ctx
+// ends first. The store refuses all changes until then, so each loop of the leader that proposes
+// changes begins with this call. The version never falls again.
+func awaitRaise(ctx context.Context, s *store.Store) bool {
+	return awaitCluster(ctx, s, func(v *store.View) bool { return !awaitsRaise(v) })
+}
+
+func awaitsRaise(v *store.View) bool {
+	return v.Cluster() != nil && v.ApplyVersion() < warden.OldestVersion
+}
+
+// awaitCluster waits for a record of the cluster with which isReady is true.
+func awaitCluster(ctx context.Context, s *store.Store, isReady func(*store.View) bool) bool {
+	w := s.Watch(api.Kind_KIND_CLUSTER)
 	defer w.Close()
-	for m.store.View().Held() {
+	for !isReady(s.View()) {
 		if _, err := w.Next(ctx); err != nil {
 			return false
 		}

@@ -14,6 +14,9 @@ import (
 // housekeeping runs once a minute while this manager leads. It removes expired data, and retries
 // operations that may have become possible.
 func (m *Manager) housekeeping(ctx context.Context) {
+	if !awaitRaise(ctx, m.store) {
+		return
+	}
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
 	ager := &auditAger{store: m.store, actor: store.System("housekeeping", m.cfg.NodeID)}
@@ -41,9 +44,6 @@ func (m *Manager) housekeeping(ctx context.Context) {
 // version 4, so that the certificate can be revoked.
 func (m *Manager) noteCertificates(ctx context.Context) error {
 	v := m.store.View()
-	if v.ApplyVersion() < warden.ServingVersion {
-		return nil
-	}
 	var ops []*api.Operation
 	for _, n := range v.Nodes() {
 		if len(n.Issued) > 0 || len(n.Leaf) == 0 {
@@ -95,7 +95,7 @@ func (m *Manager) connectNodes(ctx context.Context) error {
 	v := m.store.View()
 	var ops []*api.Operation
 	for _, n := range v.Nodes() {
-		if v.ApplyVersion() >= warden.NetworksVersion && len(n.GetDescription().GetNetwork().GetKeys()) > 0 && !n.Connects() && len(ops) < waitingMax {
+		if len(n.GetDescription().GetNetwork().GetKeys()) > 0 && !n.Connects() && len(ops) < waitingMax {
 			// Without a description, the operation uses the description in the record.
 			ops = append(ops, &api.Operation{Of: &api.Operation_DescribeNode{DescribeNode: &api.DescribeNode{NodeId: n.Id}}})
 		}

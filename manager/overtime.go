@@ -31,7 +31,7 @@ func (o *overtime) uncommitted(due, now time.Time) time.Duration {
 // returns the field of the cluster's record that holds the total of the rotation.
 func (m *Manager) commitOvertime(ctx context.Context, o *overtime, c *api.Cluster, due, now time.Time, sum func(*api.Cluster) *int64) error {
 	more := o.uncommitted(due, now)
-	if more < overtimeStep || c.ApplyVersion < warden.OvertimeVersion {
+	if more < overtimeStep {
 		return nil
 	}
 	next := api.Clone(c)

@@ -33,10 +33,6 @@ func (a *auditAger) begin() {
 
 // step commits the current interval if it is long enough, and then prunes what is due.
 func (a *auditAger) step(ctx context.Context) error {
-	if a.store.View().ApplyVersion() < warden.AuditVersion {
-		a.begin()
-		return nil
-	}
 	if elapsed := time.Since(a.began); elapsed >= witnessEvery {
 		witness := &api.WitnessTime{FromNs: int64(a.from), ElapsedNs: int64(min(elapsed, store.WitnessMax))}
 		_, err := a.store.Propose(ctx, store.Command(a.actor, &api.Operation{Of: &api.Operation_WitnessTime{WitnessTime: witness}}))

@@ -2,7 +2,6 @@ package manager
 
 import (
 	"crypto"
-	"crypto/x509"
 	"fmt"
 	"net/netip"
 	"testing"
@@ -24,14 +23,6 @@ func TestTheApplyVersionRises(t *testing.T) {
 		t.Errorf("AuditSigner(the upgraded cluster) = %v, want a key", err)
 	}
 
-	leaf := func(version uint32) (serves bool) { // of the last node that joined
-		for _, n := range m.store.View().Nodes() {
-			if n.Hostname == fmt.Sprint("knows ", version) {
-				serves = len(must[*x509.Certificate](t)(x509.ParseCertificate(n.Leaf)).ExtKeyUsage) == 2
-			}
-		}
-		return serves
-	}
 	admit := func(role api.Role, version uint32) error {
 		csr := must[[]byte](t)(ca.NewCSR(must[crypto.Signer](t)(ca.NewKey())))
 		parsed := must[*ca.CSR](t)(ca.ParseCSR(csr))
@@ -39,14 +30,14 @@ func TestTheApplyVersionRises(t *testing.T) {
 			Hostname: fmt.Sprint("knows ", version), IP: netip.MustParseAddr("127.0.0.1"), Advertise: "127.0.0.1:2377", ApplyVersion: version})
 		return err
 	}
-	if err := admit(api.Role_ROLE_MANAGER, 1); warden.CodeOf(err) != warden.CodeUnsupported {
-		t.Errorf("an old manager joins: %v, want [unsupported]", err)
+	if err := admit(api.Role_ROLE_MANAGER, warden.OldestVersion); warden.CodeOf(err) != warden.CodeUnsupported {
+		t.Errorf("a manager of the last release joins: %v, want [unsupported]", err)
 	}
-	if err := admit(api.Role_ROLE_WORKER, 1); err != nil {
-		t.Errorf("an old worker joins: %v", err)
+	if err := admit(api.Role_ROLE_WORKER, warden.OldestVersion-1); warden.CodeOf(err) != warden.CodeUnsupported {
+		t.Errorf("a worker that needs an upgrade joins: %v, want [unsupported]", err)
 	}
-	if err := admit(api.Role_ROLE_WORKER, warden.ServingVersion); err != nil || leaf(1) || !leaf(warden.ServingVersion) {
-		t.Errorf("an old worker can read the profile of its certificate: %v, a new one has the newer profile: %v (%v)", !leaf(1), leaf(warden.ServingVersion), err)
+	if err := admit(api.Role_ROLE_WORKER, warden.OldestVersion); err != nil {
+		t.Errorf("a worker of the last release joins: %v", err)
 	}
 	if _, err := m.leader.Report(t.Context(), c.first.id, &api.ReportRequest{LockState: clusterkeys.LockUnlocked}); warden.CodeOf(err) != warden.CodeUnsupported {
 		t.Errorf("the report of an old manager: %v, want [unsupported]", err)

@@ -53,21 +53,19 @@ func TestChangesOfTheCAMarkTasks(t *testing.T) {
 	}
 	restore := func(c *api.Cluster, v *store.View) error { return identity.Create(c, 0, time.Now()) }
 	for name, test := range map[string]struct {
-		version uint32
-		begin   func(*api.Cluster, *store.View) error
+		begin func(*api.Cluster, *store.View) error
 		// after each step: whether it waits, and the three marks. The sequence begins at 1.
 		want string
 	}{
-		"ordinary":          {warden.ApplyVersion, rotate(&api.IdentityRotation{}), "true 2 0 0, true 3 0 0, true 3 3 0"},
-		"compromised":       {warden.ApplyVersion, rotate(&api.IdentityRotation{Compromised: true}), "false 0 0 0, false 0 0 0, true 4 4 4"},
-		"slowed":            {warden.ApplyVersion, rotate(&api.IdentityRotation{Slowed: true}), "true 2 0 0, true 3 0 0, true 4 3 4"},
-		"a removed manager": {warden.ApplyVersion, removal, "true 2 0 0, true 3 0 0, true 4 3 4"},
-		"a restore":         {warden.ApplyVersion, restore, "true 2 2 2"},
-		"older managers":    {warden.ReloadVersion - 1, removal, "false 0 0 0, false 0 0 0, false 0 0 0"},
+		"ordinary":          {rotate(&api.IdentityRotation{}), "true 2 0 0, true 3 0 0, true 3 3 0"},
+		"compromised":       {rotate(&api.IdentityRotation{Compromised: true}), "false 0 0 0, false 0 0 0, true 4 4 4"},
+		"slowed":            {rotate(&api.IdentityRotation{Slowed: true}), "true 2 0 0, true 3 0 0, true 4 3 4"},
+		"a removed manager": {removal, "true 2 0 0, true 3 0 0, true 4 3 4"},
+		"a restore":         {restore, "true 2 2 2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cluster, service := storetest.WithWorkloadCA(t, storetest.Cluster(warden.NewID())), storetest.Service("db", warden.DefaultZone)
-			cluster.ApplyVersion, service.Spec.Task.Identity = test.version, &api.TaskIdentity{OnChange: api.OnChange_ON_CHANGE_RESTART}
+			service.Spec.Task.Identity = &api.TaskIdentity{OnChange: api.OnChange_ON_CHANGE_RESTART}
 			node, gone := storetest.Manager(warden.NewID()), storetest.Manager(warden.NewID())
 			s := storetest.New(t, store.Wrap(cluster), store.Wrap(node), store.Wrap(storetest.Placed(storetest.Task(service, 1), node.Id)),
 				store.Wrap(&api.Tombstone{Id: gone.Id, Meta: &api.Meta{Version: 1, Index: 2}, WasManager: true}))
