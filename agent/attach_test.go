@@ -81,10 +81,7 @@ func (t *fakeTask) Exposed(context.Context) ([]string, error) {
 // agent.
 func inRunCluster(t *testing.T, f func(t *testing.T, c *cluster, stop func() error)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, func(c *cluster) []*api.Object {
-			c.nodeVersion = warden.RunVersion
-			return nil
-		})
+		c := newCluster(t, func(*cluster) []*api.Object { return nil })
 		stop := c.run()
 		synctest.Wait()
 		f(t, c, stop)
@@ -328,17 +325,6 @@ func TestSignal(t *testing.T) {
 		}
 		if err := send(c.container("slow", false, nil), &api.SignalRequest{Signal: "SIGHUP"}); warden.CodeOf(err) != warden.CodeConflict {
 			t.Errorf("a signal to a task that pulls its image = %v, want [conflict]", err)
-		}
-	})
-}
-
-func TestOlderNodeGetsNoAttachOrSignal(t *testing.T) {
-	inExecCluster(t, func(t *testing.T, c *cluster, id string) {
-		_, err := c.dispatcher.OpenExec(t.Context(), c.node.Id, attachment(id, true))
-		for _, err := range []error{err, c.dispatcher.Signal(t.Context(), c.node.Id, &api.SignalRequest{Reference: id, Signal: "SIGHUP"})} {
-			if warden.CodeOf(err) != warden.CodeUnsupported {
-				t.Errorf("a request to an older node = %v, want [unsupported]", err)
-			}
 		}
 	})
 }

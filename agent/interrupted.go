@@ -8,8 +8,7 @@ import (
 )
 
 // interrupted ends a task that the host has ended. TASK_SHUTDOWN with an error tells the managers
-// that the task is not at fault and has not done its work; see api.Task.CutOff. Older managers
-// understand that too.
+// that the task is not at fault and has not done its work; see api.Task.CutOff.
 func (t *task) interrupted(exit executor.Exit) {
 	t.setExit(api.TaskState_TASK_SHUTDOWN, "interrupted", exit.Error, exit)
 }

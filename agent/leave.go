@@ -12,7 +12,7 @@ import (
 )
 
 // partingMax is how long a leaving node waits for a manager to confirm that the leader knows of its
-// departure. Managers of older releases never confirm.
+// departure.
 const partingMax = 3 * time.Second
 
 // parting is the stage that a node has reached in leaving the cluster.

@@ -52,7 +52,7 @@ type maker struct {
 func newMaker(t *testing.T, image string, change ...func(*api.TaskSpec)) *maker {
 	m := &maker{}
 	m.cluster = newCluster(t, func(c *cluster) []*api.Object {
-		c.offline, c.nodeVersion, c.node.Description = newFakeOffline(), warden.ApplyVersion, &api.NodeDescription{ApplyVersion: warden.ApplyVersion}
+		c.offline, c.node.Description = newFakeOffline(), &api.NodeDescription{ApplyVersion: warden.ApplyVersion}
 		task := c.task(image)
 		task.Spec.Makes = &api.Making{Secrets: strings.Split("abcdefghijklmnopqrstuvwxyz", ""), TimeoutNs: int64(time.Minute)}
 		task.Spec.StopGraceNs = int64(5 * time.Minute)

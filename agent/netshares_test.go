@@ -60,7 +60,7 @@ func TestSilentServersAreReported(t *testing.T) {
 func newClusterWithShare(t *testing.T) (*cluster, *api.Task) {
 	var web *api.Task
 	c := newCluster(t, func(c *cluster) []*api.Object {
-		c.nodeVersion, c.taskPolicy, web = warden.ApplyVersion, &api.TaskPolicy{ShareServers: []string{"nas"}}, c.task("host")
+		c.taskPolicy, web = &api.TaskPolicy{ShareServers: []string{"nas"}}, c.task("host")
 		c.node.Description = &api.NodeDescription{ApplyVersion: warden.ApplyVersion}
 		web.Spec.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Target: "/data",
 			DriverOptions: map[string]string{"type": "nfs", "device": "nas:/web"}}}

@@ -39,7 +39,6 @@ type cluster struct {
 	readAPI       *readapi.Server
 	offlineLimit  time.Duration // the zone's offline limit
 	version       uint32        // the apply version; 0 means the newest
-	nodeVersion   uint32        // the apply version that the node reports
 	record        *api.Cluster  // replaces the default record of the cluster
 	managerAhead  time.Duration // of the clock that dates SVIDs
 
@@ -113,7 +112,7 @@ func (c *cluster) newAgent() *agent.Agent {
 	return agent.New(agent.Config{
 		NodeID: c.node.Id, Zone: func() string { c.mu.Lock(); defer c.mu.Unlock(); return c.peer.Zone }, Executor: c.exec, Network: c.network, Offline: c.offline, ReadAPI: c.readAPI, Logger: slog.New(slog.DiscardHandler),
 		Describe: func() *api.NodeDescription {
-			version := cmp.Or(c.nodeVersion, c.node.GetDescription().GetApplyVersion())
+			version := cmp.Or(c.node.GetDescription().GetApplyVersion(), warden.ApplyVersion)
 			return &api.NodeDescription{Hostname: "n1", NanoCpus: 2e9, ApplyVersion: version}
 		},
 		Dial:  c.dial,

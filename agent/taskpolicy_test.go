@@ -38,7 +38,7 @@ func TestZoneGrants(t *testing.T) {
 	c := newCluster(t, func(c *cluster) []*api.Object {
 		c.taskPolicy = &api.TaskPolicy{SetuidAllowed: true, CapabilityDrop: []string{"SYS_CHROOT"}}
 		task = c.task("web")
-		task.Spec.Edition, task.Spec.Container = warden.EditionsVersion, &api.Container{Confinement: api.Confinement_CONFINEMENT_ORDINARY}
+		task.Spec.Edition, task.Spec.Container = warden.FirstEdition, &api.Container{Confinement: api.Confinement_CONFINEMENT_ORDINARY}
 		return []*api.Object{store.Wrap(task)}
 	})
 	c.run()

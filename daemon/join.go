@@ -159,13 +159,9 @@ func (d *Daemon) askReady(ctx context.Context, r *api.LocalJoinRequest, token to
 		}
 	}
 	grant, err := askToJoin(ctx, r, token, request)
-	switch {
 	// The manager tried to reach this node at the port and failed.
-	case taken != nil && warden.CodeOf(err) == warden.CodeUnsupported:
+	if taken != nil && warden.CodeOf(err) == warden.CodeUnsupported {
 		return nil, warden.Wrap(op, taken)
-	// A manager of an earlier version does not check the port.
-	case taken != nil && grant.GetRole() == api.Role_ROLE_MANAGER:
-		return nil, withdraw(ctx, d.logger, r.Addresses, token, request, grant.NodeId, warden.Wrap(op, taken))
 	}
 	return grant, err
 }

@@ -57,43 +57,37 @@ type Request struct {
 // refuses. After CodeTimeout the node may or may not have been created. It is safe to retry with
 // the same key.
 func Join(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error)) (*api.JoinGrant, error) {
-	// An older manager's refusal would not show the name.
 	if err := hostname.Check(req.Hostname); err != nil {
 		return nil, warden.Wrap("joining", err)
 	}
-	grant, err := join(ctx, addr, t, req, dial, warden.ApplyVersion)
-	// Managers of the first release refuse a request with newer fields, so try again without them.
-	if warden.CodeOf(err) == warden.CodeInvalid && !req.Approve {
-		grant, err = join(ctx, addr, t, req, dial, 0)
-	}
-	return grant, err
+	return join(ctx, addr, t, req, dial)
 }
 
 // Withdraw undoes the join that was made with this token and key. Any manager can do it. The node's
 // record is removed, and the token gets its use back. Withdraw fails if the node has ever had a
-// session, or if the manager is too old to support it.
+// session.
 func Withdraw(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error)) error {
 	req.withdraw = true
-	_, err := join(ctx, addr, t, req, dial, warden.ApplyVersion)
+	_, err := join(ctx, addr, t, req, dial)
 	return err
 }
 
-// join makes one attempt. applyVersion is the version that the request announces.
-func join(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error), applyVersion uint32) (*api.JoinGrant, error) {
+// join makes one attempt.
+func join(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error)) (*api.JoinGrant, error) {
 	op := "joining through " + addr
-	grant, manager, err := ask(ctx, addr, t, req, dial, applyVersion)
+	grant, manager, err := ask(ctx, addr, t, req, dial)
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
 	if req.withdraw {
 		if !grant.GetWithdrawn() {
-			return nil, warden.Errorf(warden.CodeUnsupported, op, "the manager runs a version that cannot take a join back")
+			return nil, warden.Errorf(warden.CodeInvalid, op, "the grant does not confirm that the join was taken back")
 		}
 		return grant, nil
 	}
 	if req.Approve {
 		if !grant.GetApproved() {
-			return nil, warden.Errorf(warden.CodeUnsupported, op, "the manager runs a version that cannot approve a node by a token")
+			return nil, warden.Errorf(warden.CodeInvalid, op, "the grant does not confirm the approval")
 		}
 		return grant, nil
 	}
@@ -123,7 +117,7 @@ func (s *shown) parseChain(ders [][]byte) ([]*x509.Certificate, error) {
 
 // ask sends one request over a new connection. It returns the grant, whose MAC it has checked, and
 // the manager's certificates.
-func ask(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error), applyVersion uint32) (*api.JoinGrant, *shown, error) {
+func ask(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error)) (*api.JoinGrant, *shown, error) {
 	ctx, cancel := context.WithTimeout(ctx, warden.JoinTimeout)
 	defer cancel()
 	if _, err := ca.KeyHash(req.Key.Public()); err != nil {
@@ -159,7 +153,7 @@ func ask(ctx context.Context, addr string, t tokens.Token, req Request, dial fun
 	if err != nil {
 		return nil, nil, err
 	}
-	grant, err := exchange(conn, t, req, csr, applyVersion)
+	grant, err := exchange(conn, t, req, csr)
 	certs := conn.ConnectionState().PeerCertificates
 	// If the manager has a newer root, the token is unknown because the cluster has dropped it
 	// along with the old root.
@@ -226,7 +220,7 @@ func verifyManager(chain []*x509.Certificate, pin [32]byte) (*x509.Certificate, 
 
 // exchange sends the request and returns the grant. It checks the grant's MAC before parsing the
 // grant.
-func exchange(conn *tls.Conn, t tokens.Token, req Request, csr []byte, applyVersion uint32) (*api.JoinGrant, error) {
+func exchange(conn *tls.Conn, t tokens.Token, req Request, csr []byte) (*api.JoinGrant, error) {
 	cs := conn.ConnectionState()
 	export, err := exporter(&cs)
 	if err != nil {
@@ -236,11 +230,10 @@ func exchange(conn *tls.Conn, t tokens.Token, req Request, csr []byte, applyVers
 	if req.oidc == nil {
 		key = t.Key()
 	}
-	newer := applyVersion > 0
 	err = writeFrame(conn, &api.JoinRequest{
 		TokenId: t.ID, Csr: csr, Proof: tokens.Prove(key, export, csr), Hostname: req.Hostname, Advertise: req.Advertise,
-		Availability: req.Availability, TimeNs: time.Now().UnixNano(), Version: req.Version, ApplyVersion: applyVersion,
-		Answers: newer && req.Answers, Withdraw: newer && req.withdraw, Approve: req.Approve, Login: req.login, GuardPin: req.pin(),
+		Availability: req.Availability, TimeNs: time.Now().UnixNano(), Version: req.Version, ApplyVersion: warden.ApplyVersion,
+		Answers: req.Answers, Withdraw: req.withdraw, Approve: req.Approve, Login: req.login, GuardPin: req.pin(),
 		KeptGuardPin: req.keptPin(), Oidc: req.oidc,
 	}, warden.JoinFrameMax)
 	if err != nil {
@@ -257,12 +250,6 @@ func exchange(conn *tls.Conn, t tokens.Token, req Request, csr []byte, applyVers
 	reply := new(api.JoinReply)
 	if err := proto.Unmarshal(body, reply); err != nil {
 		return nil, warden.Errorf(warden.CodeInvalid, "parsing join reply", "it is not a JoinReply")
-	}
-	if req.login && reply.GetError().GetCode() == string(warden.CodeInvalid) {
-		return nil, errNoLogins
-	}
-	if req.oidc != nil && reply.GetError().GetCode() == string(warden.CodeInvalid) {
-		return nil, errNoOIDC
 	}
 	if reply.Error != nil {
 		return nil, refusal(reply.Error)

@@ -20,10 +20,6 @@ var (
 	errRootReplaced      = warden.Hint(warden.Errorf(warden.CodeWrongRoot, "", "the root CA that the invitation names was replaced"), inviteAgain)
 	errOtherRoot         = warden.Hint(warden.Errorf(warden.CodeWrongRoot, "verifying the manager", "the manager does not have the root CA that the invitation names"),
 		"check that the address belongs to the cluster that invited you. If it does, "+inviteAgain)
-	// A login has no host name. A manager that knows no logins therefore refuses the request as
-	// malformed, and cannot mistake it for the join of a node.
-	errNoLogins = warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the manager runs a version that does not support invitations"),
-		"give the address of an upgraded manager of the cluster that invited you")
 )
 
 // Login uses an invitation to make key a key of the invited operator. Only a CSR for the key is
@@ -33,10 +29,10 @@ var (
 // root that the invitation pins or a successor. Its operator has only the new key.
 //
 // Errors: CodeUnknownToken, CodeUsedUp, CodeExpired, CodeRevoked and CodeWrongRoot for an
-// invitation that cannot be used; CodeUnsupported if the manager is too old; otherwise as for Join.
+// invitation that cannot be used; otherwise as for Join.
 // After a lost reply it is safe to retry with the same key, at any manager.
 func Login(ctx context.Context, addr string, invitation tokens.Token, key crypto.Signer, dial func(ctx context.Context, addr string) (net.Conn, error)) (*api.JoinGrant, error) {
-	grant, manager, err := ask(ctx, addr, invitation, Request{Key: key, login: true}, dial, warden.ApplyVersion)
+	grant, manager, err := ask(ctx, addr, invitation, Request{Key: key, login: true}, dial)
 	if err == nil {
 		err = checkLogin(grant, manager.root, key.Public())
 	}
@@ -66,7 +62,7 @@ func checkLogin(g *api.JoinGrant, pinned *x509.Certificate, pub crypto.PublicKey
 // manager's, because no certificate is issued.
 func (s *Server) login(ctx context.Context, t *attempt, r *api.JoinRequest) (*api.JoinGrant, error) {
 	if s.Login == nil {
-		return nil, errNoLogins
+		return nil, warden.Errorf(warden.CodeUnsupported, "", "this door takes no invitations")
 	}
 	csr, err := ca.ParseCSR(r.Csr)
 	if err != nil {

@@ -2,13 +2,10 @@ package join_test
 
 import (
 	"context"
-	"crypto/tls"
 	"io"
 	"net"
 	"strings"
 	"testing"
-
-	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
@@ -47,20 +44,9 @@ func TestLoginChecksTheGrant(t *testing.T) {
 func TestLoginAtTheWrongPlace(t *testing.T) {
 	c, other := newCluster(t), newCluster(t)
 	c.server.InvitationRefused = func(join.Admission, error) { t.Error("a stranger's refusal is reported as that of an invitation") }
-	// An earlier release does not know the field login, and checks the rest of the request.
-	old := listen(t, func(raw net.Conn) {
-		conn := tls.Server(raw, serverConfig(c.manager(t)))
-		buf, r := make([]byte, warden.JoinFrameMax), new(api.JoinRequest)
-		if n, err := conn.Read(buf); err != nil || proto.Unmarshal(buf[4:n], r) != nil {
-			t.Errorf("the request cannot be read: %v", err)
-		}
-		r.Login = false
-		_, err := join.ParseRequest(frameOf(t, r)[4:])
-		conn.Write(frameOf(t, &api.JoinReply{Error: api.Detail(err)}))
-	})
 	unknown := must[tokens.Token](t)(tokens.Mint(c.authority.RootHash()))
 	for want, addr := range map[warden.Code]string{
-		warden.CodeUnknownToken: c.serve(t, c.manager(t)), warden.CodeWrongRoot: other.serve(t, other.manager(t)), warden.CodeUnsupported: old,
+		warden.CodeUnknownToken: c.serve(t, c.manager(t)), warden.CodeWrongRoot: other.serve(t, other.manager(t)),
 	} {
 		_, err := join.Login(t.Context(), addr, unknown, newRequest(t).Key, nil)
 		if warden.CodeOf(err) != want || !strings.Contains(err.Error(), "invitation") || strings.Contains(err.Error()+warden.HintOf(err), "token") {

@@ -17,9 +17,6 @@ import (
 // sent only after the handshake has checked that root.
 
 var (
-	// A manager that knows no such logins misses the ID of a join token.
-	errNoOIDC = warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the manager runs a version that does not support OIDC"),
-		"give the address of an upgraded manager")
 	errOtherRootHash = warden.Hint(warden.Errorf(warden.CodeWrongRoot, "verifying the manager", "the manager does not have the root CA with this hash"),
 		"check the address. An admin gets the current command from `wardenctl oidc ls --format '{{.Login}}'`")
 )
@@ -28,7 +25,7 @@ var (
 // has the SHA-256 sum root. dial is as for Join. Errors: CodeNotFound; otherwise as for LoginOIDC.
 func AskIssuer(ctx context.Context, addr string, root [32]byte, name string, key crypto.Signer,
 	dial func(ctx context.Context, addr string) (net.Conn, error)) (*api.JoinGrant, error) {
-	grant, _, err := ask(ctx, addr, tokens.Token{RootHash: root}, Request{Key: key, oidc: &api.OIDCRequest{Issuer: name}}, dial, warden.ApplyVersion)
+	grant, _, err := ask(ctx, addr, tokens.Token{RootHash: root}, Request{Key: key, oidc: &api.OIDCRequest{Issuer: name}}, dial)
 	if err == nil && grant.GetOidcIssuer().GetName() != name {
 		err = warden.Errorf(warden.CodeInvalid, "checking the answer", "it does not describe the issuer")
 	}
@@ -42,7 +39,7 @@ func AskIssuer(ctx context.Context, addr string, root [32]byte, name string, key
 // for Login. After a lost reply it is safe to retry with the same token and key, at any manager.
 func LoginOIDC(ctx context.Context, addr string, root [32]byte, r *api.OIDCRequest, key crypto.Signer,
 	dial func(ctx context.Context, addr string) (net.Conn, error)) (*api.JoinGrant, error) {
-	grant, manager, err := ask(ctx, addr, tokens.Token{RootHash: root}, Request{Key: key, oidc: r}, dial, warden.ApplyVersion)
+	grant, manager, err := ask(ctx, addr, tokens.Token{RootHash: root}, Request{Key: key, oidc: r}, dial)
 	if err == nil {
 		err = checkLogin(grant, manager.root, key.Public())
 	}
@@ -67,7 +64,7 @@ func parseOIDC(r *api.JoinRequest) (*api.JoinRequest, error) {
 func (s *Server) loginOIDC(ctx context.Context, t *attempt, r *api.JoinRequest) (*api.JoinGrant, error) {
 	t.a.Login = true
 	if s.OIDC == nil {
-		return nil, errNoOIDC
+		return nil, warden.Errorf(warden.CodeUnsupported, "", "this door takes no ID tokens")
 	}
 	csr, err := ca.ParseCSR(r.Csr)
 	if err != nil {

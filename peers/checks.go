@@ -17,8 +17,7 @@ type Checks struct {
 }
 
 // CheckNetwork returns the problems that the node finds. It returns CodeUnavailable if no reachable
-// manager has the node's session, CodeUnsupported if the node or its manager is too old for
-// networks, or an error of the node.
+// manager has the node's session, or an error of the node.
 func (c *Checks) CheckNetwork(ctx context.Context, nodeID string, req *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) {
 	return nodeCall[*api.CheckNetworkReply]{
 		own: func(ctx context.Context) (*api.CheckNetworkReply, error) { return c.Own(ctx, nodeID, req) },

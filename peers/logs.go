@@ -9,9 +9,6 @@ import (
 	"warden/api"
 )
 
-// exactLogsVersion is the first apply version whose managers answer not_found only for the node.
-const exactLogsVersion = 14
-
 // Logs streams the logs of tasks. It reaches each node through the manager that has its session.
 type Logs struct {
 	Peers *Peers
@@ -36,15 +33,11 @@ func (l *Logs) RelayLogs(ctx context.Context, nodeID string, req *api.LogsReques
 			}
 			return send(c)
 		})
-		switch v := l.Peers.store.View(); {
-		case won || manager == l.Peers.self.NodeID:
 		// Another manager cannot tell a removed task from one that its replica still lacks, so this
 		// replica decides.
-		case !isAnswer(err) && v.Task(req.GetTaskId()) == nil:
+		isInDoubt := !won && manager != l.Peers.self.NodeID && !isAnswer(err)
+		if isInDoubt && l.Peers.store.View().Task(req.GetTaskId()) == nil {
 			return doubtful{warden.Errorf(warden.CodeNotFound, "relaying logs", "no task %s", req.GetTaskId())}
-		// A manager up to release 0.4 also answers not_found if its replica lacks the task.
-		case warden.CodeOf(api.FromError(err)) == warden.CodeNotFound && v.Node(manager).GetDescription().GetApplyVersion() < exactLogsVersion:
-			return doubtful{api.FromError(err)}
 		}
 		return err
 	})

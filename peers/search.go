@@ -7,9 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"warden"
 	"warden/api"
 )
@@ -111,14 +108,7 @@ func (p *Peers) managersFrom(first string) []string {
 func isAnswer(err error) bool {
 	code := warden.CodeOf(api.FromError(err))
 	_, isDoubtful := err.(doubtful)
-	return !isDoubtful && code != warden.CodeUnavailable && code != warden.CodeTimeout && !lacksCall(err)
-}
-
-// lacksCall reports whether the manager is too old for the call. The error of a node that is too
-// old has details, because its manager has passed it on.
-func lacksCall(err error) bool {
-	s := status.Convert(err)
-	return s.Code() == codes.Unimplemented && len(s.Details()) == 0
+	return !isDoubtful && code != warden.CodeUnavailable && code != warden.CodeTimeout
 }
 
 // A nodeCall is a call to a node that has one reply.
@@ -158,21 +148,20 @@ func (c nodeCall[T]) ask(ctx context.Context, p *Peers, claimed string) (reply T
 // much later. So the search asks for the node's usage, which changes nothing, and only one manager
 // that has answered gets the call.
 //
-// This manager, and those too old for RelayUsage, are asked with the call itself. They take turns,
-// and the search goes on only if they report no session or lack the call. A session that ends
-// during such a call looks the same, so the node may then get the call again at once. The repeat
-// arrives before the caller gets its answer, so it cannot delete what the caller creates later.
+// This manager is asked with the call itself. The managers take turns, and the search goes on only
+// if this one reports no session. A session that ends during the call looks the same, so the node
+// may then get the call again at once. The repeat arrives before the caller gets its answer, so it
+// cannot delete what the caller creates later.
 func (c nodeCall[T]) askOnce(ctx context.Context, p *Peers, claimed, nodeID string) (reply T, err error) {
 	var turn sync.Mutex // held during the call; guards called
 	called := false
 	err = p.search(ctx, claimed, false, func(ctx context.Context, manager string, win func() bool) error {
-		hasSession := false
-		if manager != p.self.NodeID {
+		isOther := manager != p.self.NodeID
+		if isOther {
 			_, err := nodeCall[*api.NodeUsage]{relay: relayUsage(nodeID)}.through(ctx, p, manager)
 			if warden.CodeOf(api.FromError(err)) == warden.CodeUnavailable {
 				return err
 			}
-			hasSession = !lacksCall(err)
 		}
 		turn.Lock()
 		defer turn.Unlock()
@@ -180,7 +169,7 @@ func (c nodeCall[T]) askOnce(ctx context.Context, p *Peers, claimed, nodeID stri
 			return context.Canceled
 		}
 		got, err := c.through(ctx, p, manager)
-		called = hasSession || warden.CodeOf(api.FromError(err)) != warden.CodeUnavailable && !lacksCall(err)
+		called = isOther || warden.CodeOf(api.FromError(err)) != warden.CodeUnavailable
 		if called && win() {
 			reply = got
 		}

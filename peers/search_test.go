@@ -12,7 +12,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/door"
 	"warden/internal/chans"
 	"warden/store/storetest"
 )
@@ -107,16 +106,6 @@ func (s session) config() ServerConfig {
 // current is a manager of this version.
 func (s session) current(base ServerConfig) *grpc.Server { return serving(s.config())(base) }
 
-// beforeUsage is a manager of a version that lacks RelayUsage.
-func (s session) beforeUsage(base ServerConfig) *grpc.Server {
-	cfg := s.config()
-	cfg.Usage = nil
-	return serving(cfg)(base)
-}
-
-// beforeRelays is a manager of a version that lacks the call.
-func beforeRelays(ServerConfig) *grpc.Server { return grpc.NewServer(grpc.Creds(door.Credentials())) }
-
 var relays = []string{"logs", "check", "attest", "images", "prune", "collect", "usage", "delete", "signal", "exec", "transfer"}
 
 func replied[T any](reply *T, err error) error {
@@ -206,19 +195,6 @@ func TestRelaysWithoutASession(t *testing.T) {
 		if err := callNode(t, call, session(noSession).current); warden.CodeOf(err) != warden.CodeUnavailable {
 			t.Errorf("%s = %v, want %s", call, err, warden.CodeUnavailable)
 		}
-		// This manager may have the session, so the operator must learn that it is too old.
-		if err := callNode(t, call, beforeRelays, session(noSession).current); warden.CodeOf(err) != warden.CodeUnsupported {
-			t.Errorf("%s with an older manager = %v, want %s", call, err, warden.CodeUnsupported)
-		}
-	})
-}
-
-// Commands, signals and transfers are missing here, because they wait for an apply version.
-func TestRelaysPassAnOlderManager(t *testing.T) {
-	each(t, []string{"check", "attest", "images", "prune", "collect", "usage", "delete"}, func(t *testing.T, call string) {
-		if err := callNode(t, call, beforeRelays, counting(call, new(atomic.Int32), nil).current); err != nil {
-			t.Errorf("%s = %v, want success", call, err)
-		}
 	})
 }
 
@@ -247,11 +223,10 @@ func TestDeletionsReachTheNodeOnce(t *testing.T) {
 			want    warden.Code
 		}{
 			"current managers": {works.current, ""},
-			"older managers":   {works.beforeUsage, ""},
 			"a lost reply":     {losesReply.current, warden.CodeUnavailable},
 		} {
 			n.Store(0)
-			err := callNode(t, call, frozen.current, session(noSession).beforeUsage, c.manager, c.manager)
+			err := callNode(t, call, frozen.current, session(noSession).current, c.manager, c.manager)
 			if warden.CodeOf(err) != c.want || n.Load() != 1 {
 				t.Fatalf("%s with %s = %v after %d calls, want %q after one", call, name, err, n.Load(), c.want)
 			}
@@ -297,29 +272,6 @@ func TestATimeoutOfTheNodeEndsTheSearch(t *testing.T) {
 			t.Errorf("%s = %v, want %s", call, err, warden.CodeTimeout)
 		}
 	})
-}
-
-// An older manager whose replica lacks the task answers not_found. The task prints its first line
-// only after the search has got that answer and has asked again.
-func TestAQuietLogOutlastsTheRefusalOfAnotherManager(t *testing.T) {
-	var asked atomic.Int32
-	prints := make(chan struct{})
-	lagging := session(func(context.Context, string) error {
-		if asked.Add(1) == 2 {
-			close(prints)
-		}
-		return warden.Errorf(warden.CodeNotFound, "", "no task")
-	})
-	quiet := session(func(ctx context.Context, _ string) error {
-		select {
-		case <-prints:
-		case <-ctx.Done():
-		}
-		return ctx.Err()
-	})
-	if err := callNode(t, "logs", quiet.current, lagging.current); err != nil {
-		t.Errorf("RelayLogs() = %v, want success", err)
-	}
 }
 
 func TestALogFindsANodeThatReconnectsWhileAManagerHangs(t *testing.T) {

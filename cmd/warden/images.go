@@ -30,7 +30,7 @@ type images struct {
 func (i images) Get(ctx context.Context, spec executor.Spec) (process.Unpacked, error) {
 	get := i.store.Get
 	// An inherited mode can close a folder that the program of an older service has always entered.
-	if spec.Container.Edition < warden.EditionsVersion {
+	if spec.Container.Edition < warden.FirstEdition {
 		get = i.store.GetPlain
 	}
 	img, err := get(ctx, spec.Image, spec.Login)

@@ -128,7 +128,8 @@ func (s *setup) run(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
 		// These steps change nothing.
 		s.readHost, s.readTicket, s.checkMember, s.checkHostname, s.checkSeal, s.prepareJoin,
-		s.writeSettings, s.makeBackupFolder, s.grantTPM, s.enableUnit, s.dropRoot, s.startDaemon, s.checkDaemonSeals,
+		s.writeSettings, s.makeBackupFolder, s.grantTPM, s.enableUnit, s.dropRoot, s.startDaemon,
+		s.checkDaemonVersion, s.checkDaemonSeals,
 	} {
 		if err := cmp.Or(step(ctx), ctx.Err()); err != nil {
 			return err
@@ -170,11 +171,6 @@ func (s *setup) join(ctx context.Context) error {
 		return err
 	}
 	return s.connect(func(conn *grpc.ClientConn) error {
-		// An older daemon ignores the guard, and would join unguarded.
-		if s.request.Guard != nil && s.daemon.GetApplyVersion() < warden.GuardVersion {
-			return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon is too old for guarded zones"),
-				"systemctl restart warden")
-		}
 		reply, err := api.NewLocalClient(conn).Join(ctx, &s.request)
 		if err != nil {
 			return api.FromError(err)

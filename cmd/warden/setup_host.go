@@ -33,6 +33,19 @@ type runningDaemon struct {
 	lacksGroup       bool             // its account has joined a group since its start
 }
 
+// needsUpgrade is like api.Node.NeedsUpgrade.
+func (d runningDaemon) needsUpgrade() bool { return d.GetApplyVersion() < warden.OldestVersion }
+
+// checkDaemonVersion refuses to set up a new host with an old daemon, which may ignore settings
+// such as --guard and --seal.
+func (s *setup) checkDaemonVersion(context.Context) error {
+	if s.member != nil || !s.daemon.needsUpgrade() {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the running daemon is too old for this command"),
+		"run `systemctl restart warden` with this version installed, and repeat this command; it has used no token")
+}
+
 // askDaemon updates s.daemon. With wait, the daemon has a minute to open its socket.
 func (s *setup) askDaemon(ctx context.Context, wait bool) error {
 	s.daemon = runningDaemon{}

@@ -101,12 +101,7 @@ func (s *setup) grantTPM(context.Context) error {
 func (s *setup) checkDaemonSeals(context.Context) error {
 	d := s.daemon
 	lacksSetting := d.variables != nil && cmp.Or(sealIn(d.flags), sealIn(d.variables)) != daemon.SealTPM
-	switch {
-	case s.member != nil || sealIn(s.inForce()) != daemon.SealTPM:
-	case d.GetApplyVersion() < warden.SealVersion:
-		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon is too old to seal its keys"),
-			"run `systemctl restart warden` with this version installed, and repeat this command; it has used no token")
-	case lacksSetting:
+	if s.member == nil && sealIn(s.inForce()) == daemon.SealTPM && lacksSetting {
 		return warden.Hint(warden.Errorf(warden.CodeConflict, "", "the daemon runs without %s=%s", hostsetup.Seal, daemon.SealTPM),
 			"make its unit read "+convert.SettingsFile+", and repeat this command; it has used no token")
 	}
@@ -116,7 +111,7 @@ func (s *setup) checkDaemonSeals(context.Context) error {
 // awaitSeal waits briefly until a worker runs, with its key file as --seal asks.
 func (s *setup) awaitSeal(ctx context.Context) {
 	mayChange := s.seal != "" || s.wasSealed()
-	if s.role != ca.RoleWorker || !mayChange || s.tpmFails || s.daemon.GetApplyVersion() < warden.SealVersion {
+	if s.role != ca.RoleWorker || !mayChange || s.tpmFails || s.daemon.needsUpgrade() {
 		return
 	}
 	for began := time.Now(); time.Since(began) < sealTime; {
@@ -138,7 +133,7 @@ func (s *setup) reportSeal() {
 	}
 	switch wantsSeal := s.seal == daemon.SealTPM; {
 	case s.seal == "":
-	case wantsSeal && s.daemon.GetApplyVersion() < warden.SealVersion:
+	case wantsSeal && s.daemon.needsUpgrade():
 		s.differ("the daemon is too old to use the TPM", "run `systemctl restart warden` with this version installed")
 	case s.role != ca.RoleWorker:
 		if wantsSeal {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"testing"
 
 	"warden"
@@ -15,14 +16,14 @@ func TestSetupJoinsOnlyWithADaemonThatSeals(t *testing.T) {
 		variables convert.Settings
 		want      warden.Code
 	}{
-		{warden.SealVersion, seals, ""},
-		{warden.SealVersion - 1, seals, warden.CodeUnsupported},
-		{warden.SealVersion, convert.Settings{}, warden.CodeConflict},
+		{warden.OldestVersion, seals, ""},
+		{warden.OldestVersion - 1, seals, warden.CodeUnsupported},
+		{warden.OldestVersion, convert.Settings{}, warden.CodeConflict},
 	} {
 		s := setup{daemon: runningDaemon{InfoReply: &api.InfoReply{ApplyVersion: c.version}, variables: c.variables}}
 		s.settings = seals
-		if err := s.checkDaemonSeals(t.Context()); warden.CodeOf(err) != c.want {
-			t.Errorf("with version %d and the variables %v, checkDaemonSeals() = %v, want [%s]", c.version, c.variables, err, c.want)
+		if err := cmp.Or(s.checkDaemonVersion(t.Context()), s.checkDaemonSeals(t.Context())); warden.CodeOf(err) != c.want {
+			t.Errorf("with version %d and the variables %v, the checks = %v, want [%s]", c.version, c.variables, err, c.want)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func (s suite) under(init, script string) executor.Spec {
 	if s.OwnFiles {
 		spec = s.ordinary(s.Image, spec.Command...)
 	}
-	spec.Container.Init, spec.Container.Edition = init, warden.EditionsVersion
+	spec.Container.Init, spec.Container.Edition = init, warden.FirstEdition
 	return spec
 }
 

@@ -64,7 +64,7 @@ func testInits(t *testing.T, s suite) {
 		program string
 		edition uint32
 		want    string
-	}{{"/usr/bin/tini", warden.EditionsVersion, "first"}, {"/usr/bin/dumb-init", warden.EditionsVersion, "first"}, {"/usr/bin/dumb-init", 0, "later"}} {
+	}{{"/usr/bin/tini", warden.FirstEdition, "first"}, {"/usr/bin/dumb-init", warden.FirstEdition, "first"}, {"/usr/bin/dumb-init", 0, "later"}} {
 		spec := s.under("", `trap 'echo hup' HUP; trap 'exit 7' TERM; test $PPID = 1 && echo first || echo later; `+Idle)
 		spec.Container.Edition, spec.Container.Entrypoint = c.edition, []string{c.program, "--"}
 		if s.OwnFiles {

@@ -29,7 +29,7 @@ func testSecretsBesideVarRun(t *testing.T, s suite) {
 		// The program prints capitals, so that the search does not find the values in the log.
 		spec := mounting(s.spec(`show() { cat /run/secrets/key /run/secrets/app/key | tr a-z A-Z; echo; }; trap show HUP
 			touch `+m.Target+`/mine && show; `+Idle), m)
-		if spec.Container.Edition = warden.EditionsVersion; s.OwnFiles && m.Type == taskspec.MountBind {
+		if spec.Container.Edition = warden.FirstEdition; s.OwnFiles && m.Type == taskspec.MountBind {
 			spec.Container.Confinement = taskspec.ConfinementOrdinary
 		}
 		canary := "canary-" + warden.NewID()

@@ -23,7 +23,7 @@ func testShares(t *testing.T, s suite) {
 	t.Cleanup(func() { _ = unix.Unmount(share, unix.MNT_DETACH) })
 	of := func(service, source, script string) executor.Spec {
 		spec := mounting(s.spec(script), bind(dir, source, "/data"))
-		spec.ServiceName, spec.Container.Edition = service, warden.EditionsVersion
+		spec.ServiceName, spec.Container.Edition = service, warden.FirstEdition
 		return spec
 	}
 	// The names files and twin2551 lead to the same ids.

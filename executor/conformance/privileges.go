@@ -16,7 +16,7 @@ import (
 // a service or a zone can grant. Each case runs one task of the image "tools".
 func testPrivileges(t *testing.T, s suite) {
 	image := s.program(t, "tools").Image
-	newest := func(c *taskspec.Container) { c.Edition = warden.EditionsVersion }
+	newest := func(c *taskspec.Container) { c.Edition = warden.FirstEdition }
 	adds := func(names ...string) func(*taskspec.Container) {
 		return func(c *taskspec.Container) { c.CapabilityAdd = names }
 	}
@@ -130,7 +130,7 @@ func testLimitsVisible(t *testing.T, s suite) {
 		(echo 200 >$pids) 2>/dev/null && echo raises its limit
 		mkdir new 2>/dev/null && echo makes a folder
 		find . -mindepth 2 -name cgroup.procs | grep -v '^./[^/]*/cgroup.procs'`)
-	spec.Container.Edition = warden.EditionsVersion
+	spec.Container.Edition = warden.FirstEdition
 	spec.LimitMemoryBytes, spec.LimitNanoCPUs, spec.LimitPids = 256<<20, 5e8, 100
 	task := s.finish(t, spec)
 	const want = "268435456 50000 100000 100"

@@ -61,11 +61,11 @@ func RunPublished(t *testing.T, e executor.Executor, h Host, unpacks bool) {
 			t.Errorf("in edition %d, %q printed %q, want %q\n%s", edition, script, out, want, errs)
 		}
 	}
-	run(warden.EditionsVersion, `. /npm/link; test -w /npm/index || echo protected`, "from npm\nprotected\n")
+	run(warden.FirstEdition, `. /npm/link; test -w /npm/index || echo protected`, "from npm\nprotected\n")
 	close(locked)
 	const sticky = `test -k /tmp && echo x >/tmp/new && echo sticky || echo plain`
 	if unpacks {
-		run(warden.EditionsVersion, sticky, "sticky\n")
+		run(warden.FirstEdition, sticky, "sticky\n")
 		run(0, sticky, "plain\n")
 	} else {
 		run(0, "echo again", "again\n")

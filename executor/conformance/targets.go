@@ -21,7 +21,7 @@ func testSecretPaths(t *testing.T, s suite) {
 	targets := []string{"/etc/app/key", "/key", "app/tls/key", "/run/secrets/plain", "/var/run/secrets/linked/key", "/tmp/my key"}
 	paths := `/etc/app/key /key /run/secrets/app/tls/key /run/secrets/plain /var/run/secrets/linked/key '/tmp/my key'`
 	spec, name := s.spec(""), s.newVolume(t)
-	spec.Container.Edition = warden.EditionsVersion
+	spec.Container.Edition = warden.FirstEdition
 	hasMounts := s.e.SecretMounts() != "bind"
 	if hasMounts {
 		targets, paths = append(targets, "/data/tls/key", "/data/memory/key"), paths+" /data/tls/key /data/memory/key /data/app.conf"

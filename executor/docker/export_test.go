@@ -3,6 +3,9 @@ package docker
 import (
 	"context"
 	"sync"
+	"time"
+
+	"github.com/moby/moby/client"
 
 	"warden"
 	"warden/executor"
@@ -33,4 +36,17 @@ func HoldShedding() (release func()) {
 // RemoveContainer removes a container, as the executor does for a task.
 func (e *Executor) RemoveContainer(ctx context.Context, id string) error {
 	return e.engine.remove(ctx, id)
+}
+
+// Answers reports whether a Docker Engine answers at host within limit.
+func Answers(ctx context.Context, host string, limit time.Duration) bool {
+	e, err := newEngine(host)
+	if err != nil {
+		return false
+	}
+	return e.call(ctx, limit, "looking for the engine", func(ctx context.Context, cli *client.Client) error {
+		defer cli.Close()
+		_, err := cli.Ping(ctx, client.PingOptions{})
+		return err
+	}) == nil
 }

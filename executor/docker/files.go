@@ -62,7 +62,7 @@ func (e *Executor) placeFiles(g *gateConn, spec executor.Spec, places *mounts.Ta
 		return nil
 	}
 	// The engine has placed the configs, and those of an older service need no further check.
-	if len(apart)+len(spec.Mounts) == 0 && spec.Identity == nil && !spec.Makes && spec.Container.Edition < warden.EditionsVersion {
+	if len(apart)+len(spec.Mounts) == 0 && spec.Identity == nil && !spec.Makes && spec.Container.Edition < warden.FirstEdition {
 		return nil
 	}
 	o, err := g.owner()

@@ -91,7 +91,7 @@ func (s *Shares) Claim(ctx context.Context, service string, p taskspec.Program) 
 	i := slices.IndexFunc(shares, func(m taskspec.Mount) bool { return !m.ReadOnly || m.WritableBelow })
 	// A task that cannot write loses no data, and the tasks of an older service have always
 	// started.
-	if i < 0 || p.Container.Edition < warden.EditionsVersion {
+	if i < 0 || p.Container.Edition < warden.FirstEdition {
 		s.Logger.Warn("a mount cannot map users and the ids of the service are taken, so its tasks cannot read each other's private files",
 			"service", service, "source", shares[0].Source, "taken_by", cmp.Or(holder, "the host of the daemon's container"))
 		return 0, func() {}, nil

@@ -56,7 +56,7 @@ func TestClaim(t *testing.T) {
 		}
 		return release
 	}
-	const now = warden.EditionsVersion
+	const now = warden.FirstEdition
 	claim("random", "files", "/proc/sys", false, now)
 	claim("random", "files", share+"/missing", false, now)
 	first, second := claim("ids", "files", share, false, now), claim("ids", "files", share, true, 0)

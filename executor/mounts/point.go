@@ -100,7 +100,7 @@ func (t *Targets) collides(f File, real string) string {
 	// A config of an older service may cover another file, but no file in the folder of the
 	// identity or in warden.NextDir.
 	inFolder := slices.ContainsFunc(t.Files, func(dir string) bool { return dir != warden.SecretsDir && taskspec.Within(real, dir) })
-	if !f.IsSecret && f.Edition < warden.EditionsVersion && !inFolder {
+	if !f.IsSecret && f.Edition < warden.FirstEdition && !inFolder {
 		return ""
 	}
 	for _, dir := range t.Files {

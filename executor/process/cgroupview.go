@@ -26,7 +26,7 @@ func newCgroupNamespace() error {
 
 // seesCgroup reports whether a task can read its cgroup. Services of the first edition cannot,
 // because a program that sees its limits sizes its memory differently.
-func seesCgroup(c taskspec.Container) bool { return c.Edition >= warden.EditionsVersion }
+func seesCgroup(c taskspec.Container) bool { return c.Edition >= warden.FirstEdition }
 
 // show lets a task with the settings k read its cgroup, which the supervisor's umask has closed.
 func (c cgroup) show(k taskspec.Container) error {

@@ -15,7 +15,7 @@ const optDir = "/opt"
 
 // seesOpt reports whether a task with the image "host" sees the node's optDir. Services of the
 // first edition do not, because an upgrade must not show them more of the node.
-func (j initJob) seesOpt() bool { return j.Container.Edition >= warden.EditionsVersion }
+func (j initJob) seesOpt() bool { return j.Container.Edition >= warden.FirstEdition }
 
 // opt makes the host's optDir visible in the new root, read-only. On some systems it is a symlink
 // to a directory that tasks do not see, such as /var/opt, so the symlink is followed.

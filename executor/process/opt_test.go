@@ -34,7 +34,7 @@ func TestOpt(t *testing.T) {
 	if _, err := e.Start(t.Context(), spec); warden.CodeOf(err) != warden.CodeInvalid || !strings.Contains(warden.HintOf(err), "new services also see /opt") {
 		t.Errorf("Start() of the first edition = %v (hint: %s)", err, warden.HintOf(err))
 	}
-	spec.TaskID, spec.Container.Edition = warden.NewID(), warden.EditionsVersion
+	spec.TaskID, spec.Container.Edition = warden.NewID(), warden.FirstEdition
 	task, err := e.Start(t.Context(), spec)
 	if err != nil {
 		t.Fatal(err)

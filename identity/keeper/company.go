@@ -31,7 +31,6 @@ type companyOffer struct {
 }
 
 // companyOfferOf checks the bounds of a request's part about the company CA, and returns that part.
-// The request of an older manager lists no task.
 func companyOfferOf(req *api.IdentifyRequest, kept map[string]*Task) (offer companyOffer) {
 	if len(req.CompanyTasks) == 0 {
 		return offer

@@ -15,8 +15,8 @@ import (
 // files.
 type documents struct{ keySet, discovery string }
 
-// documentsOf checks the bounds of a request's part about tokens, and returns its documents. An
-// older manager names no issuer, and its tasks get empty documents.
+// documentsOf checks the bounds of a request's part about tokens, and returns its documents.
+// Without an issuer, the tasks get empty documents.
 func documentsOf(req *api.IdentifyRequest) (documents, error) {
 	if len(req.TokenKeys) > warden.IdentityBundleMax || len(req.Tokens) > warden.IdentityBatchMax ||
 		len(req.Audiences) > warden.ZoneAudiencesMax || len(req.Issuer) > warden.IssuerBytes {

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"warden"
 	"warden/api"
 )
 
@@ -24,8 +23,7 @@ func (w *world) peerFor(zone string, n node) *api.NetworkPeer {
 // nodes follow their charter, which may allow IPv6 for longer than the zone's record does.
 func (w *world) followIPv6(v view, zone string) {
 	record := v.Zone(zone)
-	mayHave := record.GetTaskPolicy().GetIpv6Allowed() || record.GetGuard() != nil
-	has := mayHave && v.Cluster().GetApplyVersion() >= warden.IPv6Version
+	has := record.GetTaskPolicy().GetIpv6Allowed() || record.GetGuard() != nil
 	if has == w.hasIPv6[zone] {
 		return
 	}

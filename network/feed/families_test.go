@@ -4,7 +4,6 @@ import (
 	"slices"
 	"testing"
 
-	"warden"
 	"warden/api"
 	"warden/network"
 )
@@ -12,7 +11,6 @@ import (
 // The zones a and b share a published port, so their nodes are peers.
 func TestOnlyZonesWithIPv6GetReportedIPv6Addresses(t *testing.T) {
 	c := newCluster(nil)
-	c.change(api.Kind_KIND_CLUSTER, "", func(s *state) { s.cluster = &api.Cluster{ApplyVersion: warden.IPv6Version} })
 	c.putNode("caller", "a", true)
 	c.putService(80)
 	report := &api.NetworkReport{Ips: []string{"192.0.2.2"}, Families: &api.HostFamilies{Ipv6Ips: []string{"2001:db8::2"}}}

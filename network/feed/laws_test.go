@@ -206,9 +206,8 @@ func (c *cluster) randomChange() {
 			c.change(api.Kind_KIND_NETWORK, id, func(s *state) { s.networks[id] = n })
 		}
 	case 11:
-		upgraded := api.Clone(s.cluster)
-		upgraded.ApplyVersion = warden.PeerNamesVersion
-		c.change(api.Kind_KIND_CLUSTER, upgraded.Id, func(s *state) { s.cluster = upgraded })
+		next := api.Clone(s.cluster)
+		c.change(api.Kind_KIND_CLUSTER, next.Id, func(s *state) { s.cluster = next })
 	default:
 		if id, ok := pick(t, s.tasks); ok {
 			c.change(api.Kind_KIND_TASK, id, func(s *state) {

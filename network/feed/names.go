@@ -31,7 +31,7 @@ func sharedHostname(t *api.Task) string {
 	name := strings.ToLower(strings.TrimSuffix(t.Hostname(), "."))
 	switch {
 	// An older service may have the name of an outside host, which its peers must still reach.
-	case strings.Contains(name, ".") && t.GetSpec().GetEdition() < warden.PeerNamesVersion:
+	case strings.Contains(name, ".") && t.GetSpec().GetEdition() < warden.FirstEdition:
 		return ""
 	case nodeAddsDots(t, name):
 		return ""

@@ -14,7 +14,7 @@ import (
 // A task's host name is shared in lower case, with its slot filled in. Reserved names and the
 // node's name are not shared, nor are dotted names of the first edition.
 func TestSharedHostname(t *testing.T) {
-	const edition = warden.EditionsVersion
+	const edition = warden.FirstEdition
 	for _, c := range []struct {
 		edition        uint32
 		hostname, want string
@@ -55,8 +55,7 @@ func withTask() *cluster {
 	return c
 }
 
-// Tasks get their names when all managers would send them, and only in their networks.
-func TestNamesBeginWithTheApplyVersion(t *testing.T) {
+func TestTasksHaveNamesOnlyInTheirNetworks(t *testing.T) {
 	c := withTask()
 	m := c.newManager()
 	n := c.connect("mover", m)
@@ -68,9 +67,6 @@ func TestNamesBeginWithTheApplyVersion(t *testing.T) {
 			t.Errorf("scope %s has %v, want %v", scope, got, want)
 		}
 	}
-	check(backID, &api.TaskEndpoint{})
-	c.change(api.Kind_KIND_CLUSTER, "c", func(s *state) { s.cluster = &api.Cluster{Id: "c", ApplyVersion: warden.PeerNamesVersion} })
-	c.catchUp(m)
 	check(backID, &api.TaskEndpoint{Hostname: "www", Slot: "3"})
 	check(network.PortsScope("a"), &api.TaskEndpoint{})
 

@@ -127,7 +127,7 @@ func (w *world) settle(r *roster) {
 		w.large[r] = true
 	}
 	groups, scope, service := 1, network.PortsScope(r.zone), r.service
-	if c := w.census[r.zone]; c != nil && w.subsets && w.large[r] {
+	if c := w.census[r.zone]; c != nil && w.large[r] {
 		groups = c.groupsFor(r.size(c))
 	}
 	changed, s := r.changed, r.split

@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"warden"
 	"warden/api"
 	"warden/network"
 	"warden/store"
@@ -163,10 +162,7 @@ func expected(s *state, id string) *network.State {
 		}
 		for _, a := range t.Spec.Network.Networks {
 			if out.Scopes[a.NetworkId] != nil {
-				scope(a.NetworkId).Tasks[t.Id] = e
-				if s.cluster.ApplyVersion >= warden.PeerNamesVersion {
-					scope(a.NetworkId).Tasks[t.Id] = named(e, t)
-				}
+				scope(a.NetworkId).Tasks[t.Id] = named(e, t)
 			}
 		}
 	}

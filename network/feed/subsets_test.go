@@ -30,9 +30,8 @@ type site struct {
 
 func newSite(t fataler, nodes int) *site {
 	s := &site{state: newState(), t: t}
-	s.cluster.ApplyVersion = warden.SubsetsVersion
 	for i := range nodes {
-		s.putNode(i, "a", warden.SubsetsVersion)
+		s.putNode(i, "a", warden.OldestVersion)
 	}
 	s.feed = s.newFeed()
 	return s
@@ -235,7 +234,7 @@ func TestSubsetsStayBalancedAndExact(t *testing.T) {
 					}
 				}
 			case 7:
-				s.putNode(1, "a", warden.SubsetsVersion-random.Uint32N(2))
+				s.putNode(1, "a", warden.OldestVersion-random.Uint32N(2))
 			default:
 				for _, task := range s.Tasks() {
 					if hits(task.Slot) {
@@ -262,8 +261,8 @@ func TestSubsetsStayBalancedAndExact(t *testing.T) {
 
 func TestWhoGetsASubset(t *testing.T) {
 	s := newSite(t, 2500)
-	s.putNode(2, "a", warden.SubsetsVersion-1)
-	s.putNode(2500, "edge", warden.SubsetsVersion)
+	s.putNode(2, "a", warden.OldestVersion-1)
+	s.putNode(2500, "edge", warden.OldestVersion)
 	usual, older, edge := s.connect(nil, s.feed, "n1"), s.connect(nil, s.feed, "n2"), s.connect(nil, s.feed, "n2500")
 	for _, replicas := range []int{wholeMax, wholeMax + 1, 8000, 3} {
 		s.scale(replicas)
@@ -340,19 +339,6 @@ func TestSubsetsEndWithTheirService(t *testing.T) {
 	s.commit()
 	if n.catchUp(); len(n.Ports().Tasks)+len(n.Ports().Services) > 0 {
 		t.Errorf("the node still hears of %d tasks and %d services", len(n.Ports().Tasks), len(n.Ports().Services))
-	}
-}
-
-func TestSubsetsWaitForAllManagers(t *testing.T) {
-	s := newSite(t, 100)
-	s.scale(1000)
-	for _, version := range []uint32{warden.SubsetsVersion - 1, warden.SubsetsVersion} {
-		s.cluster.ApplyVersion = version
-		s.note(api.Kind_KIND_CLUSTER, s.cluster.Id)
-		s.commit()
-		if got := len(s.heardBy("n1")); (got < len(s.tasks)) != (version == warden.SubsetsVersion) {
-			t.Errorf("at apply version %d, a node hears of %d of %d tasks", version, got, len(s.tasks))
-		}
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"warden"
 	"warden/api"
 	"warden/internal/placing/rootless"
 	"warden/network"
@@ -19,11 +18,9 @@ import (
 // world holds all scopes, and the indexes that are needed to update them incrementally from the
 // replicated state. It does no I/O and reads no clock.
 type world struct {
-	index   uint64 // all changes up to this raft index are applied; 0 at first
-	after   uint64 // change.after for the changes of the latest take
-	scopes  map[string]*scope
-	names   bool // whether tasks have names, which they have once every manager would send them
-	subsets bool // the same for the subsets of large services
+	index  uint64 // all changes up to this raft index are applied; 0 at first
+	after  uint64 // change.after for the changes of the latest take
+	scopes map[string]*scope
 
 	nodes    map[string]node            // by ID
 	peers    int                        // the number of nodes that have a tunnel
@@ -62,8 +59,8 @@ type world struct {
 type node struct {
 	zone string
 	peer *api.NetworkPeer // nil if the node has no network record
-	// takesSubsets is false for an older node, which would end its connections to a task that
-	// moves to another subset.
+	// takesSubsets is false for a node that needs an upgrade, which may end its connections to a
+	// task that moves to another subset.
 	takesSubsets bool
 }
 
@@ -116,12 +113,6 @@ func (w *world) take(v view, changes store.Changes, now time.Time) {
 	if changes.Resync {
 		ids = w.all(v)
 	}
-	if names := v.Cluster().GetApplyVersion() >= warden.PeerNamesVersion; names != w.names {
-		w.names = names
-		tasks := known(w.tasks)
-		maps.Copy(tasks, ids[api.Kind_KIND_TASK])
-		ids[api.Kind_KIND_TASK] = tasks
-	}
 	for id := range ids[api.Kind_KIND_NETWORK] {
 		w.network(v, id)
 	}
@@ -139,10 +130,6 @@ func (w *world) take(v view, changes store.Changes, now time.Time) {
 	}
 	for id := range ids[api.Kind_KIND_TASK] {
 		w.task(v, id)
-	}
-	if subsets := v.Cluster().GetApplyVersion() >= warden.SubsetsVersion; subsets != w.subsets {
-		w.subsets = subsets
-		maps.Copy(w.unsettled, w.large)
 	}
 	for r := range w.unsettled {
 		w.settle(r)
@@ -338,7 +325,7 @@ func (w *world) node(v view, id string) {
 	next := node{zone: record.GetZone()}
 	if record != nil {
 		next.peer = peerOf(record, v.BlocksByNode(id))
-		next.takesSubsets = next.hasTunnel() && record.GetDescription().GetApplyVersion() >= warden.SubsetsVersion
+		next.takesSubsets = next.hasTunnel() && !record.NeedsUpgrade()
 	}
 	if old.zone == next.zone && old.takesSubsets == next.takesSubsets && proto.Equal(old.peer, next.peer) {
 		return
@@ -432,9 +419,7 @@ func (w *world) task(v view, id string) {
 	w.enrol(v, t.GetServiceId(), id, t, next.entry)
 	next.scopes = w.scopesOf(t)
 	nameless := next.entry
-	if w.names {
-		next.entry = named(nameless, t)
-	}
+	next.entry = named(nameless, t)
 	if had && old.node == next.node && slices.Equal(old.scopes, next.scopes) && proto.Equal(old.entry, next.entry) {
 		return
 	}

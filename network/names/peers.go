@@ -79,7 +79,7 @@ func (m *members) fullName(t *task) string {
 // reverseName returns the name that a reverse lookup gives for the task, without the network. New
 // services get Docker's answer, and older services keep theirs.
 func (m *members) reverseName(t *task) string {
-	if name := m.fullName(t); name != "" && t.edition >= warden.PeerNamesVersion {
+	if name := m.fullName(t); name != "" && t.edition >= warden.FirstEdition {
 		return name
 	}
 	return hostname(t.id)

@@ -17,7 +17,7 @@ func TestPeers(t *testing.T) {
 		c.take(&api.NetworkSet{Index: 2, Scopes: []*api.NetworkScope{{Id: id(network), Index: 2, PutTasks: tasks}}})
 	}
 	task := func(name, service, slot, hostname, address string) *api.TaskEndpoint {
-		return &api.TaskEndpoint{TaskId: id(name), ServiceId: id(service), Slot: slot, Hostname: hostname, Address: address, Edition: warden.EditionsVersion}
+		return &api.TaskEndpoint{TaskId: id(name), ServiceId: id(service), Slot: slot, Hostname: hostname, Address: address, Edition: warden.FirstEdition}
 	}
 	asker := newClient(c.server, taskIn("asker", "10.192.3.2", "front", "back"))
 	defer asker.close()

@@ -19,7 +19,7 @@ const rangeMin = 8
 // that shows when the task is ready, or if it is of an older edition. Pure.
 func withoutRanges(ports []*api.PortConfig, edition uint32) []*api.PortConfig {
 	few := len(ports) <= warden.FewPortsMax
-	if len(ports) < rangeMin || few && edition < warden.EditionsVersion {
+	if len(ports) < rangeMin || few && edition < warden.FirstEdition {
 		return ports
 	}
 	type target struct {

@@ -17,7 +17,7 @@ func TestWithoutRanges(t *testing.T) {
 		}
 		return all
 	}
-	const now = warden.EditionsVersion
+	const now = warden.FirstEdition
 	for name, c := range map[string]struct {
 		edition       uint32
 		targets, want []uint32

@@ -15,9 +15,6 @@ import (
 // number. The operations may be split into several commands, in their order. v must show all zones.
 // The cost is one pass over the exposures of the compromised nodes.
 func Due(v *state.View) (ops []*api.Operation, err error) {
-	if v.ApplyVersion() < warden.FingerprintsVersion {
-		return nil, nil
-	}
 	p := planner{v: v, cluster: v.Cluster(), digests: map[string][]byte{}}
 	defer p.wipe()
 	for _, t := range v.Tombstones() {

@@ -1,9 +1,6 @@
 package families
 
-import (
-	"warden"
-	"warden/api"
-)
+import "warden/api"
 
 // An Obstacle says why a node's tasks have no IPv6 although their zone allows it.
 type Obstacle struct {
@@ -15,7 +12,7 @@ type Obstacle struct {
 // ObstacleAt is like ObstacleOf for the node's report, but also knows that an older node gives its
 // tasks no IPv6.
 func ObstacleAt(n *api.Node) Obstacle {
-	if n.GetDescription().GetApplyVersion() < warden.IPv6Version {
+	if n.NeedsUpgrade() {
 		return Obstacle{"old-node", "the node runs an older release", "upgrade it"}
 	}
 	return ObstacleOf(Of(n))

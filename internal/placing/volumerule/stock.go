@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"warden"
 	"warden/api"
 	"warden/store/state"
 )
@@ -128,7 +127,7 @@ func blank(o *api.Volume) bool {
 // mounted it. Somebody may have put files there on the host, so n must be able to keep replaced
 // data. o may be nil.
 func Yields(n *api.Node, o *api.Volume) bool {
-	return o.GetUnwritten() && !o.Removing && o.Zone == n.GetZone() && n.GetDescription().GetApplyVersion() >= warden.ReplacedDataVersion
+	return o.GetUnwritten() && !o.Removing && o.Zone == n.GetZone() && !n.NeedsUpgrade()
 }
 
 // vacant reports whether a volume of this name can move to the node.

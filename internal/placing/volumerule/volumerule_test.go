@@ -71,7 +71,7 @@ func TestCheck(t *testing.T) {
 }
 
 func TestOnlyANodeThatKeepsReplacedDataYields(t *testing.T) {
-	for version, want := range map[uint32]bool{warden.ReplacedDataVersion - 1: false, warden.ReplacedDataVersion: true} {
+	for version, want := range map[uint32]bool{warden.OldestVersion - 1: false, warden.OldestVersion: true} {
 		n := &api.Node{Description: &api.NodeDescription{ApplyVersion: version}}
 		if got := volumerule.Yields(n, &api.Volume{Unwritten: true}); got != want {
 			t.Errorf("Yields(a node of version %d) = %v, want %v", version, got, want)
