@@ -82,7 +82,7 @@ func TestARecoveryExposesTheCompanyCA(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	storetest.Propose(t, w.store, ops...)
+	storetest.Propose(t, w.store, plan.Ops...)
 	if c := w.store.View().Cluster().CompanyCa; c.Request != nil || c.Newest().Exposure != api.CompanyExposure_COMPANY_EXPOSURE_REMOVED {
 		t.Errorf("after the recovery, the company CA = %v, want it exposed and no request", c)
 	}

@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"warden"
 	"warden/api"
 	"warden/orchestrator"
 	"warden/store"
@@ -29,11 +28,7 @@ func (m *Manager) awaitResume(ctx context.Context) bool {
 // ends first. The store refuses all changes until then, so each loop of the leader that proposes
 // changes begins with this call. The version never falls again.
 func awaitRaise(ctx context.Context, s *store.Store) bool {
-	return awaitCluster(ctx, s, func(v *store.View) bool { return !awaitsRaise(v) })
-}
-
-func awaitsRaise(v *store.View) bool {
-	return v.Cluster() != nil && v.ApplyVersion() < warden.OldestVersion
+	return awaitCluster(ctx, s, func(v *store.View) bool { return store.Paused(v) == nil })
 }
 
 // awaitCluster waits for a record of the cluster with which isReady is true.
