@@ -7,7 +7,7 @@ import (
 )
 
 // This file holds fixed parts of the lines in a manager's replies. A client needs them to
-// recognise the lines that have no code, such as the status of an older manager.
+// recognise the lines that have no code.
 
 const (
 	// AboutUpdates begins the line that names the services whose update is paused.

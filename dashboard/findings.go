@@ -13,7 +13,6 @@ import (
 	"warden/clusterhealth"
 	"warden/convergence"
 	"warden/internal/clients/finding"
-	"warden/internal/clients/older"
 	"warden/internal/clients/workerzones"
 	"warden/policy"
 )
@@ -61,7 +60,7 @@ func (s *scene) findingRows(services map[string]serviceRow) map[string]any {
 	for _, id := range ids {
 		byName[services[id].Name] = id
 	}
-	all := older.Findings(s.status, s.nodes, s.states, s.cluster)
+	all := finding.Of(s.status)
 	copied := map[string]bool{} // by node ID
 	for _, found := range all {
 		k, id := finding.KindOf(found), byName[found.About[finding.Service]]

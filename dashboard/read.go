@@ -106,8 +106,6 @@ func (r *reader) readCluster(ctx context.Context) error {
 	case len(found) == 0:
 		return warden.Hint(warden.Errorf(warden.CodeNoLeader, op, "the manager has had no leader since it started"),
 			"start the other managers, and unlock those that are locked with `wardenctl swarm unlock`")
-	case found[0].GetApplyVersion() < warden.DockerFieldsVersion:
-		return warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "the managers are too old for the dashboard"), "upgrade all managers")
 	}
 	r.cluster = found[0]
 	return nil

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/internal/access/actorname"
 	"warden/policy"
 )
@@ -134,8 +135,9 @@ func isManager(n *api.Node) bool { return n.EffectiveRole() == api.Role_ROLE_MAN
 func (s *scene) nodeRow(n *api.Node) nodeRow {
 	st, d := s.states[n.GetId()], n.GetDescription()
 	row := nodeRow{
-		Name: n.GetHostname(), Zone: n.GetZone(), Role: n.EffectiveRole().Word(), State: st.GetLiveness().Word(), Availability: n.GetAvailability().Word(),
-		Leader: st.GetLeader(), Message: cmp.Or(st.GetMessage(), n.Moving(st)), Address: cmp.Or(n.GetAddress(), n.GetIp()),
+		Name: n.GetHostname(), Zone: n.GetZone(), Role: n.EffectiveRole().Word(),
+		State: clusterhealth.NodeState(n, st), Availability: n.GetAvailability().Word(),
+		Leader: st.GetLeader(), Message: cmp.Or(clusterhealth.NodeMessage(n, st), n.Moving(st)), Address: cmp.Or(n.GetAddress(), n.GetIp()),
 		Platform: strings.Trim(d.GetOs()+"/"+d.GetArch(), "/"), Version: d.GetVersion(),
 		CPUs: float64(d.GetNanoCpus()) / 1e9, Memory: d.GetMemoryBytes(), Labels: n.GetLabels(), WasManager: n.GetWasManager(),
 	}

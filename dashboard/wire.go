@@ -88,7 +88,7 @@ type nodeRow struct {
 	Name         string            `json:"name"`
 	Zone         string            `json:"zone"`
 	Role         string            `json:"role"`         // "manager" or "worker"
-	State        string            `json:"state"`        // "ready", "down" or "unknown"
+	State        string            `json:"state"`        // "ready", "waiting", "down" or "unknown"
 	Availability string            `json:"availability"` // "active", "pause" or "drain"
 	Leader       bool              `json:"leader,omitempty"`
 	Message      string            `json:"message,omitempty"` // a problem, or a move between zones

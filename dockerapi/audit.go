@@ -79,7 +79,7 @@ func (m *misses) saw(id, name string) {
 const reportFor = 2 * time.Second
 
 // reportRefusal tells the manager that the request is refused, also if the client has hung up. The
-// client gets its refusal even if the manager is too old for the report, or does not answer.
+// client gets its refusal even if the manager does not answer.
 func (r *request) reportRefusal(code warden.Code, reference, zone string, settings ...string) {
 	ctx, cancel := context.WithTimeout(r.access, reportFor)
 	defer cancel()

@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"warden"
 	"warden/api"
 )
 
@@ -62,9 +61,6 @@ func (s controlSource) Browse(ctx context.Context, r *api.BrowseRequest) iter.Se
 	r.Whole = true
 	return func(yield func(*api.Line, error) bool) {
 		for piece, err := range replies(ctx, s.control.Browse, r) {
-			if err == nil && !piece.Whole {
-				err = warden.Hint(warden.Errorf(warden.CodeUnsupported, "listing", "the manager is too old for Docker's API"), "upgrade the managers")
-			}
 			if err != nil {
 				yield(nil, err)
 				return

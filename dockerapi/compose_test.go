@@ -210,16 +210,12 @@ func TestRenamesThatAreRefused(t *testing.T) {
 		edit(s.Spec)
 		return s
 	}
-	for want, c := range map[string]struct {
-		version uint32
-		edit    func(*api.ServiceSpec)
-	}{
-		"never changes":   {warden.ApplyVersion, func(s *api.ServiceSpec) { s.Run = nil }},
-		"older managers":  {warden.ComposeVersion - 1, func(*api.ServiceSpec) {}},
-		"has an identity": {warden.ApplyVersion, func(s *api.ServiceSpec) { s.Task.Identity = &api.TaskIdentity{} }},
+	for want, edit := range map[string]func(*api.ServiceSpec){
+		"never changes":   func(s *api.ServiceSpec) { s.Run = nil },
+		"has an identity": func(s *api.ServiceSpec) { s.Task.Identity = &api.TaskIdentity{} },
 	} {
-		s := container("old", c.edit)
-		w := newWorldOf(t, c.version, s)
+		s := container("old", edit)
+		w := newWorld(t, s)
 		next := api.Clone(w.store.View().Service(s.Id))
 		next.Spec.Name = "new"
 		_, err := w.store.Propose(t.Context(), storetest.Command(store.Put(next, next.GetMeta().GetVersion())))
@@ -238,11 +234,6 @@ func TestRenamesThatAreRefused(t *testing.T) {
 	w.fails("POST /containers/mine/rename?name=vault", nil, http.StatusBadRequest, "protected service")
 	w.fails("POST /containers/agent/rename?name=open", nil, http.StatusBadRequest, "protected service")
 
-	// A node that is too old for capitals would drop the task.
-	node, box := workerIn("default", "old"), container("box", func(s *api.ServiceSpec) { s.Run.Stopped = false })
-	node.Description.ApplyVersion = warden.CapitalsVersion - 1
-	w = newWorld(t, node, box, taskOn(box, 1, node, api.TaskState_TASK_RUNNING))
-	w.fails("POST /containers/box/rename?name=Crate", nil, http.StatusBadRequest, "too old for capitals")
 }
 
 func TestAServiceRunsAProgramOfTheHost(t *testing.T) {

@@ -38,11 +38,8 @@ func (r *request) openTask(c *container, method taskMethod, start *api.ExecStart
 	}
 	start.Reference = c.task.GetId()
 	call, err := api.OpenExec(r.ctx, method, start, 0)
-	if err = api.FromError(err); warden.CodeOf(err) == warden.CodeUnsupported && warden.HintOf(err) == "" {
-		err = warden.Hint(err, "upgrade the managers and the container's node")
-	}
 	if err != nil {
-		return nil, err
+		return nil, api.FromError(err)
 	}
 	call.Send(&api.ExecInput{}) // If the call has ended, Read says why.
 	return &taskCall{ExecCall: call}, nil

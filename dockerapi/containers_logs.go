@@ -13,10 +13,6 @@ import (
 	"warden/dockerspec"
 )
 
-// untilGrace is how long a followed log stays open after the time until, so that the manager can
-// deliver the last lines.
-const untilGrace = 10 * time.Second
-
 // containerLogs sends the output of all tasks that a container has had, oldest first. Following
 // ends with the newest task, as it ends on an engine when the container stops.
 func containerLogs(r *request) error {
@@ -38,19 +34,10 @@ func containerLogs(r *request) error {
 	asked.Follow = asked.Follow && dockerspec.ContainerPhase(c.service, c.task) == engine.StateRunning && (until == 0 || until > time.Now().UnixNano())
 	return r.sendLog(format, asked.Follow, func(error) bool { return false }, func(ctx context.Context) iter.Seq2[*api.LogChunk, error] {
 		return func(yield func(*api.LogChunk, error) bool) {
-			reading := ctx
-			if asked.Follow && until != 0 { // Older managers do not end the log at that time.
-				var cancel func()
-				reading, cancel = context.WithDeadline(ctx, time.Unix(0, until).Add(untilGrace))
-				defer cancel()
-			}
-			for _, one := range r.logRequests(reading, asked, tasks) {
-				for chunk, err := range replies(reading, r.Control.Logs, one) {
+			for _, one := range r.logRequests(ctx, asked, tasks) {
+				for chunk, err := range replies(ctx, r.Control.Logs, one) {
 					code := warden.CodeOf(err)
-					switch {
-					case err != nil && reading.Err() != nil && ctx.Err() == nil, until != 0 && chunk.GetTimeNs() > until && !chunk.GetNotice():
-						return
-					case one.References[0] != tasks[0].GetId() && (code == warden.CodeNotFound || code == warden.CodeUnavailable):
+					if one.References[0] != tasks[0].GetId() && (code == warden.CodeNotFound || code == warden.CodeUnavailable) {
 						chunk, err = &api.LogChunk{Notice: true, Stderr: true, TimeNs: time.Now().UnixNano(), Data: []byte("the output of an earlier run is missing: " + err.Error())}, nil
 					}
 					if !yield(chunk, err) || err != nil {

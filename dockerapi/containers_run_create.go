@@ -42,10 +42,6 @@ func (r *request) containerSpec(op, name string, posted *dockerspec.PostedContai
 	if err != nil {
 		return nil, nil, err
 	}
-	if opt.ApplyVersion < warden.RunVersion {
-		return nil, nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "older managers cannot run single containers"),
-			"upgrade all managers first, or use `docker service create`")
-	}
 	request, refused := posted.Request()
 	spec, found := dockerspec.ParseContainer(name, request, opt)
 	found = append(found, refused...)
@@ -56,8 +52,7 @@ func (r *request) containerSpec(op, name string, posted *dockerspec.PostedContai
 		spec.Name = servicespec.ChooseName(spec.Task, warden.NewID())
 	}
 	cluster := clusterOf{r}
-	spec, reasons, err := servicespec.Complete(r.ctx, spec,
-		servicespec.Options{ApplyVersion: opt.ApplyVersion, Images: presentOnly{pulledFirst{cluster}}, Nodes: cluster})
+	spec, reasons, err := servicespec.Complete(r.ctx, spec, servicespec.Options{Images: presentOnly{pulledFirst{cluster}}, Nodes: cluster})
 	if err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}

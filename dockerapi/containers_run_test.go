@@ -377,17 +377,6 @@ func TestPruneSparesWhatStartsMeanwhile(t *testing.T) {
 	}
 }
 
-func TestContainersNeedUpgradedManagers(t *testing.T) {
-	w := newWorldOf(t, warden.RunVersion-1)
-	w.fails("POST /containers/create", runBody("serve", ""), http.StatusBadRequest, "upgrade all managers")
-	s := storetest.Service("early", warden.DefaultZone)
-	s.Spec.Replicas, s.Spec.Run = 1, &api.Run{}
-	_, err := api.NewControlClient(w.conn).CreateService(t.Context(), &api.CreateServiceRequest{Spec: s.Spec})
-	if warden.CodeOf(api.FromError(err)) != warden.CodeUnsupported {
-		t.Errorf("CreateService with a Run = %v, want unsupported", err)
-	}
-}
-
 // A refusal asks for a grant in a zone that the viewer has, and not in the default zone.
 func TestViewerIsToldOfTheOwnZone(t *testing.T) {
 	c := newWorld(t, operatorRecord("vic", "viewer:pci")).operator("vic")

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/url"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -147,11 +146,8 @@ func TestEventFilters(t *testing.T) {
 }
 
 func TestBadEventRequests(t *testing.T) {
-	w := newWorldOf(t, 6)
+	w := newWorld(t)
 	w.fails("GET /events?since=yesterday", nil, 400, "invalid value for 'since'")
 	w.fails("GET /events?since=20&until=10", nil, 400, "cannot be after")
 	w.fails(`GET /events?filters={"colour":["red"]}`, nil, 400, "invalid filter 'colour'")
-	if status, body := w.call("GET /events?since=1", nil); status == 200 || !strings.Contains(string(body), "no audit log") {
-		t.Errorf("past events without an audit log = %d %s, want the reason", status, body)
-	}
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"warden"
 	"warden/api"
 	"warden/dockerspec"
 	"warden/store"
@@ -33,7 +32,7 @@ func TestOldClientsKeepTheOptionsOfMounts(t *testing.T) {
 		mounts := posted.TaskTemplate.ContainerSpec.Mounts
 		mounts[0].Source, mounts[0].VolumeOptions, mounts[1].BindOptions, mounts[2].BindOptions = c.volume, nil, nil, nil
 		slices.Reverse(mounts)
-		spec, _ := dockerspec.ParseService(posted.fromVersion(c.minor, current), current, dockerspec.Options{ApplyVersion: warden.ApplyVersion})
+		spec, _ := dockerspec.ParseService(posted.fromVersion(c.minor, current), current, dockerspec.Options{})
 		got := map[string]*api.Mount{}
 		for _, m := range spec.Task.Mounts {
 			got[m.Target] = m

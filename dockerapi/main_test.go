@@ -61,15 +61,9 @@ type world struct {
 // newWorld returns a world that also holds the given records, unchecked.
 func newWorld(t testing.TB, records ...store.Record) *world {
 	t.Helper()
-	return newWorldOf(t, warden.ApplyVersion, records...)
-}
-
-// newWorldOf is like newWorld, for a cluster with an older apply version.
-func newWorldOf(t testing.TB, version uint32, records ...store.Record) *world {
-	t.Helper()
 	w := &world{t: t, self: warden.NewID(), cluster: &cluster{}, conn: &inproc.Conn{}, callers: map[string]*Caller{}}
 	record := storetest.Cluster(warden.NewID())
-	record.ApplyVersion = version
+	record.ApplyVersion = warden.ApplyVersion
 	keyset, err := secrets.NewKeyset()
 	if err == nil {
 		record.Keyset, err = keyset.Bytes()

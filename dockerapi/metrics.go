@@ -122,17 +122,13 @@ func (s *scrape) each(list *api.BrowseRequest, f func(*api.Line)) error {
 }
 
 func (s *scrape) collectServices() error {
-	err := s.each(&api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Readiness: true}, func(l *api.Line) {
+	return s.each(&api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Readiness: true}, func(l *api.Line) {
 		if service := l.Object.GetService(); s.has(service.GetId()) {
 			spec := service.GetSpec()
 			s.services = append(s.services, newRow(l, "zone", spec.GetTask().GetZone(), "service", spec.GetName(),
 				"stack", spec.GetLabels()[dockerspec.StackLabel], "mode", spec.GetMode().Word()))
 		}
 	})
-	if err == nil && len(s.services) > 0 && s.services[0].of.Readiness == nil {
-		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "reading metrics", "the manager is too old"), "upgrade the managers")
-	}
-	return err
 }
 
 func (s *scrape) collectSecrets() error {

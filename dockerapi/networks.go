@@ -13,7 +13,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
-	"warden/internal/clients/specrule"
 )
 
 var networkRoutes = []route{
@@ -191,11 +190,6 @@ func createNetwork(r *request) error {
 	wanted, found := dockerspec.ParseNetwork(&spec.CreateRequest, opt)
 	if err := found.Err("creating network " + warden.Clip(spec.Name)); err != nil {
 		return err
-	}
-	// An older leader would store the option.
-	if specrule.AsksForIPv6(wanted.Options) && opt.ApplyVersion < warden.IPv6Version {
-		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "creating network "+warden.Clip(spec.Name), "older managers have no IPv6"),
-			"leave out EnableIPv6, or upgrade all managers")
 	}
 	reply, err := r.Control.CreateNetwork(r.ctx, wanted)
 	if r.taken(api.Kind_KIND_NETWORK, spec.Name, err) {

@@ -88,7 +88,6 @@ func TestNetworksThatAreRefused(t *testing.T) {
 
 func TestEnableIPv6NeedsAZoneWithIPv6(t *testing.T) {
 	const create, posted = "POST /networks/create", `{"Name":"n","EnableIPv6":true}`
-	newWorldOf(t, warden.IPv6Version-1).fails(create, posted, 400, "older managers")
 	zone := storetest.Zone("edge")
 	zone.TaskPolicy = &api.TaskPolicy{Ipv6Allowed: true}
 	w := newWorld(t, zone)
@@ -102,25 +101,16 @@ func TestEnableIPv6NeedsAZoneWithIPv6(t *testing.T) {
 }
 
 func TestTheMTUOptionCountsOrIsWarnedOf(t *testing.T) {
-	now, old := newWorldOf(t, warden.NetworkMTUVersion), newWorldOf(t, warden.NetworkMTUVersion-1)
+	w := newWorld(t)
 	for _, c := range []struct {
-		w     *world
 		value string
 		want  uint32
-	}{{now, "1200", 1200}, {now, "65535", 65535}, {now, "1199", 0}, {now, "65536", 0}, {now, "large", 0}, {old, "1400", 0}} {
+	}{{"1200", 1200}, {"65535", 65535}, {"1199", 0}, {"65536", 0}, {"large", 0}} {
 		request := network.CreateRequest{Name: "n" + c.value, Options: map[string]string{api.MTUOption: c.value}}
-		created := ask[network.CreateResponse](c.w.client, "POST /networks/create", request)
-		got := c.w.store.View().Network(created.ID).GetMtu()
+		created := ask[network.CreateResponse](w.client, "POST /networks/create", request)
+		got := w.store.View().Network(created.ID).GetMtu()
 		if got != c.want || strings.Contains(created.Warning, "no effect") != (c.want == 0) {
 			t.Errorf("the option %q gives the MTU %d and the warning %q, want %d", c.value, got, created.Warning, c.want)
 		}
-	}
-}
-
-func TestOlderManagersStoreNoNetworkOptions(t *testing.T) {
-	w := newWorldOf(t, warden.DockerFieldsVersion-1)
-	id := ask[network.CreateResponse](w.client, "POST /networks/create", `{"Name":"n","Options":{"encrypted":""}}`).ID
-	if options := w.store.View().Network(id).Options; options != nil {
-		t.Errorf("the network has the options %v, want none", options)
 	}
 }

@@ -11,7 +11,6 @@ import (
 	engine "github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/swarm"
 
-	"warden"
 	"warden/api"
 	"warden/dockerspec"
 	"warden/store"
@@ -30,7 +29,7 @@ func zonesOf(c *client, path string) string {
 }
 
 func TestNoLabelForZonesIsAdded(t *testing.T) {
-	w, old := newWorld(t), newWorldOf(t, warden.AsPostedVersion-1)
+	w := newWorld(t)
 	for path, rest := range map[string]string{"/networks": `"Driver":"overlay"`, "/secrets": `"Data":"eA=="`, "/configs": `"Data":"eA=="`} {
 		want := func(w *world, name, zones string) {
 			t.Helper()
@@ -41,10 +40,8 @@ func TestNoLabelForZonesIsAdded(t *testing.T) {
 		const label = `"Labels":{"warden.zones":"pci"}`
 		ask[any](w.with(zoneHeader, "pci"), "POST "+path+"/create", `{"Name":"bare",`+rest+`}`)
 		ask[any](w.client, "POST "+path+"/create", `{"Name":"named",`+label+`,`+rest+`}`)
-		ask[any](old.client, "POST "+path+"/create", `{"Name":"bare",`+rest+`}`)
 		want(w, "bare", `"" [pci]`)
 		want(w, "named", `"pci" [pci]`)
-		want(old, "bare", `"default" [default]`)
 		if all := ask[[]any](w.client, "GET "+path+withFilters(`{"label":["warden.zones=pci"]}`), nil); len(all) != 2 {
 			t.Errorf("GET %s with a filter for the zone = %v, want both objects", path, all)
 		}
@@ -162,22 +159,11 @@ func TestADeployersRepostKeepsTheRollback(t *testing.T) {
 	}
 }
 
-func TestOlderManagersTakeAnUpdateWithoutAChange(t *testing.T) {
-	w := newWorldOf(t, warden.AsPostedVersion-1)
-	ask[any](w.client, "POST /services/create", webSpec("web"))
-	w.changeService("web", func(*swarm.ServiceSpec) {})
-	if s := w.store.View().ServiceByName("web"); s.RepostedVersion != 0 {
-		t.Errorf("the record = %v, want no field of a later version", s)
-	}
-}
-
 func TestNewServicesFindTheirPeersAtOnce(t *testing.T) {
-	for version, want := range map[uint32]bool{warden.EarlyPeersVersion - 1: false, warden.EarlyPeersVersion: true} {
-		w := newWorldOf(t, version)
-		ask[any](w.client, "POST /services/create", webSpec("web"))
-		if got := w.store.View().ServiceByName("web").Spec.EarlyPeers; got != want {
-			t.Errorf("EarlyPeers at apply version %d = %t, want %t", version, got, want)
-		}
+	w := newWorld(t)
+	ask[any](w.client, "POST /services/create", webSpec("web"))
+	if spec := w.store.View().ServiceByName("web").Spec; !spec.EarlyPeers {
+		t.Errorf("the spec = %v, want early peers", spec)
 	}
 }
 

@@ -16,13 +16,6 @@ func (r *request) options() (dockerspec.Options, error) {
 			return opt, warden.Wrap("reading the header "+zoneHeader, err)
 		}
 	}
-	cluster, err := r.Control.List(r.ctx, &api.ListRequest{Kind: api.Kind_KIND_CLUSTER})
-	if err != nil {
-		return opt, api.FromError(err)
-	}
-	for _, o := range cluster.Objects {
-		opt.ApplyVersion = o.GetCluster().GetApplyVersion()
-	}
 	if opt.Zone != "" || r.Local != nil {
 		return opt, nil
 	}

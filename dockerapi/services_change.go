@@ -179,7 +179,7 @@ func (r *request) serviceSpec(op string, posted *wireSpec, stored *api.Service) 
 	if err := r.refuseSettings(found, op, posted.Name, spec, opt); err != nil {
 		return nil, nil, err
 	}
-	complete := servicespec.Options{ApplyVersion: opt.ApplyVersion, Current: current, Nodes: clusterOf{r}, EarlyPeers: true}
+	complete := servicespec.Options{Current: current, Nodes: clusterOf{r}, EarlyPeers: true}
 	// Later clients pin the image themselves, unless their user has turned that off.
 	if r.version < clientsPinImages && spec.GetTask().GetImage() != current.GetTask().GetImage() {
 		complete.Images = clusterOf{r}

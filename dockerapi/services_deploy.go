@@ -58,6 +58,6 @@ func (r *request) markRotated(id string, spec *api.ServiceSpec) {
 	}
 	delete(r.deploy.rotated, spec.Name)
 	mark.Effect = api.DeployEffect_DEPLOY_EFFECT_UPDATED
-	// Older managers refuse the call. That is no reason to fail a deploy that has taken effect.
+	// A missing mark is no reason to fail a deploy that has taken effect.
 	_, _ = r.Control.UpdateService(r.ctx, &api.UpdateServiceRequest{Reference: id, Deploy: mark})
 }

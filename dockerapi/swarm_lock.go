@@ -136,7 +136,7 @@ func unlockSwarm(r *request) error {
 		return err
 	}
 	request := &api.UnlockRequest{SealedKey: sealed}
-	if shares.Is(key) && info.GetApplyVersion() >= warden.SharesVersion {
+	if shares.Is(key) {
 		request = &api.UnlockRequest{SealedShare: sealed}
 	}
 	reply, err := r.Local.Unlock(r.ctx, request)

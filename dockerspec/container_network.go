@@ -104,9 +104,7 @@ func (p *containerParser) publish() {
 				p.refuse(flag+" "+port.String(), "a port is published on all addresses of its node, and cannot be limited to "+quote(b.HostIP.String()),
 					"leave out the address, or reach the container through a network without publishing the port")
 			case first != 0:
-				choice := &api.PortConfig{ChooseFrom: first, ChooseTo: last}
-				p.refuseNewer(flag+" "+port.String(), "the range of published ports", choice)
-				p.ranges[len(ports)] = choice
+				p.ranges[len(ports)] = &api.PortConfig{ChooseFrom: first, ChooseTo: last}
 				add(port, 0)
 			case err != nil:
 				p.refuse(flag+" "+port.String(), quote(b.HostPort)+" is not a port or a range of ports", "name one port, or none to let the cluster choose")

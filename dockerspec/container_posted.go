@@ -80,7 +80,7 @@ func (c Container) showEcho(config *container.Config, h *container.HostConfig) {
 	again, found := ParseContainer("", &container.CreateRequest{Config: &container.Config{Image: "any"}, HostConfig: &container.HostConfig{
 		Isolation: e.Isolation, VolumeDriver: e.VolumeDriver, SecurityOpt: e.SecurityOpt,
 		Resources: container.Resources{CPUQuota: e.CPUQuota, CPUPeriod: e.CPUPeriod},
-	}}, ContainerOptions{Options: Options{ApplyVersion: warden.ApplyVersion}})
+	}}, ContainerOptions{})
 	if found.Err("") != nil {
 		return
 	}

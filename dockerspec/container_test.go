@@ -24,7 +24,7 @@ import (
 var (
 	firstNode, secondNode = strings.Repeat("a", warden.IDLength), strings.Repeat("b", warden.IDLength)
 
-	containerOptions = dockerspec.ContainerOptions{Options: dockerspec.Options{ApplyVersion: warden.ApplyVersion},
+	containerOptions = dockerspec.ContainerOptions{
 		Nodes: func() ([]*api.Node, error) {
 			return []*api.Node{
 				{Id: firstNode, Zone: "default", Labels: map[string]string{"both": "1"}, Description: &api.NodeDescription{EngineLabels: map[string]string{"both": "2", "rack": "7", "architecture": "arm64"}}},
@@ -242,19 +242,6 @@ func TestContainerRefusalsNameTheFlag(t *testing.T) {
 	}
 	if _, found := dockerspec.ParseContainer("app_", &container.CreateRequest{}, containerOptions); len(found) != 2 {
 		t.Errorf("a bad name and no image give %v, want two refusals", found)
-	}
-}
-
-func TestSettingsThatOlderManagersWouldIgnore(t *testing.T) {
-	older := dockerspec.ContainerOptions{Options: dockerspec.Options{ApplyVersion: warden.PortRangesVersion - 1}}
-	for setting, host := range map[string]*container.HostConfig{
-		"the owner of a tmpfs":         {Tmpfs: map[string]string{"/t": "uid=7"}},
-		"the range of published ports": {PortBindings: network.PortMap{network.MustParsePort("80/tcp"): {{HostPort: "8000-8010"}}}},
-	} {
-		_, found := dockerspec.ParseContainer("", &container.CreateRequest{Config: &container.Config{Image: "app"}, HostConfig: host}, older)
-		if err := found.Err(""); err == nil || !strings.Contains(err.Error(), "older managers would ignore "+setting) {
-			t.Errorf("ParseContainer(%s) = %v, want a refusal", setting, err)
-		}
 	}
 }
 

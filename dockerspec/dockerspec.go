@@ -79,6 +79,4 @@ type Options struct {
 	// Zone is the zone of a new object whose labels name none. If it is empty too, the object gets
 	// the default zone.
 	Zone string
-	// ApplyVersion is the cluster's apply version.
-	ApplyVersion uint32
 }

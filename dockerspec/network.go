@@ -7,7 +7,6 @@ import (
 
 	"github.com/moby/moby/api/types/network"
 
-	"warden"
 	"warden/api"
 	"warden/internal/clients/specrule"
 )
@@ -72,22 +71,16 @@ func ParseNetwork(spec *network.CreateRequest, opt Options) (*api.CreateNetworkR
 		switch key {
 		case "encrypted": // Networks are always encrypted.
 		case api.MTUOption:
-			const ignored = "the option " + api.MTUOption + " has no effect, because "
 			if _, err := api.ParseMTU(spec.Options[key]); err != nil {
-				found = append(found, Finding{Field: "Options", Text: ignored + err.Error()})
-			} else if opt.ApplyVersion < warden.NetworkMTUVersion {
-				found = append(found, Finding{Field: "Options", Text: ignored + "older managers do not support it",
-					Hint: "upgrade all managers, and create the network again"})
+				found = append(found, Finding{Field: "Options", Text: "the option " + api.MTUOption + " has no effect, because " + err.Error()})
 			}
 		default:
 			found.refuse("Options", "networks have no option "+quote(key), leaveItOut)
 		}
 	}
-	if opt.ApplyVersion >= warden.DockerFieldsVersion {
-		r.Options = spec.Options
-		if spec.Driver == network.NetworkBridge {
-			r.Options = withOption(r.Options, postedDriver, spec.Driver)
-		}
+	r.Options = spec.Options
+	if spec.Driver == network.NetworkBridge {
+		r.Options = withOption(r.Options, postedDriver, spec.Driver)
 	}
 	if spec.EnableIPv6 != nil && *spec.EnableIPv6 {
 		r.Options = withOption(r.Options, specrule.IPv6Option, "true")

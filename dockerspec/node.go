@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 )
 
 // FormatNode shows a node, with its state from the leader's memory.
@@ -24,12 +25,22 @@ func FormatNode(n *api.Node, st *api.NodeState, trust *Trust) swarm.Node {
 			Engine:    swarm.EngineDescription{EngineVersion: d.GetVersion(), Labels: d.GetEngineLabels(), Plugins: Drivers()},
 			TLSInfo:   trust.ofNode(n),
 		},
-		Status: swarm.NodeStatus{State: swarm.NodeState(st.GetLiveness().Word()), Message: cmp.Or(st.GetMessage(), n.Moving(st)), Addr: n.GetIp()},
+		Status: swarm.NodeStatus{State: swarm.NodeState(st.GetLiveness().Word()), Message: nodeMessage(n, st), Addr: n.GetIp()},
 	}
 	if n.GetRole() == api.Role_ROLE_MANAGER {
 		node.ManagerStatus = &swarm.ManagerStatus{Leader: st.GetLeader(), Reachability: swarm.Reachability(st.Reachability()), Addr: n.GetAddress()}
 	}
 	return node
+}
+
+// nodeMessage returns the message in a node's status.
+func nodeMessage(n *api.Node, st *api.NodeState) string {
+	// A task's view of a node has neither the executor nor the apply version, so the node would
+	// look too old.
+	if n.GetDescription().GetExecutor() == "" {
+		return cmp.Or(st.GetMessage(), n.Moving(st))
+	}
+	return cmp.Or(clusterhealth.NodeMessage(n, st), n.Moving(st))
 }
 
 // FormatNodeSpec shows the settings of a node. ZoneLabel names the zone that the node is in, or is

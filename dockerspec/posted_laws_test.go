@@ -207,7 +207,7 @@ func TestContainersComeBackAsPosted(t *testing.T) {
 			t.Fatal(err)
 		}
 		spec.Task.Image += ":latest@sha256:" + strings.Repeat("0", 64) // as a manager pins it
-		shown := dockerspec.Container{Service: &api.Service{Spec: store(t, spec, nil, newest.ApplyVersion)}}.Inspect()
+		shown := dockerspec.Container{Service: &api.Service{Spec: store(t, spec, nil)}}.Inspect()
 		dockerspec.HideImpliedZone(shown.Config.Labels, spec, func() string { return cmp.Or(opt.Zone, "default") })
 		wantAsPosted(t, posted, container.CreateRequest{Config: shown.Config, HostConfig: shown.HostConfig}, added)
 		if !maps.Equal(shown.Config.Volumes, posted.Volumes) {

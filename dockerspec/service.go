@@ -8,11 +8,9 @@ import (
 	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
-	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
-	"warden/internal/state/fieldrule"
 	"warden/taskspec"
 )
 
@@ -36,9 +34,6 @@ func ParseService(spec *swarm.ServiceSpec, current *api.ServiceSpec, opt Options
 	asked := parseService(spec, current, opt)
 	if current.GetTask() != nil {
 		asked.update(spec, current)
-	}
-	if opt.ApplyVersion < warden.DockerFieldsVersion {
-		asked.spec.DockerFields = nil
 	}
 	return asked.spec, asked.findings
 }
@@ -156,14 +151,6 @@ func (p *serviceParser) report(path string, err error) bool {
 		p.refuse(path, err.Error(), warden.HintOf(err))
 	}
 	return err == nil
-}
-
-// refuseNewer refuses a setting that older managers would store and silently ignore. part has only
-// the fields of that setting.
-func (p *serviceParser) refuseNewer(path, setting string, part proto.Message) {
-	if len(fieldrule.Newer(part, p.opt.ApplyVersion)) > 0 {
-		p.refuse(path, "older managers would ignore "+setting, "upgrade all managers first: `wardenctl status` names the others")
-	}
 }
 
 // fits refuses a list with more than most entries, so that no later step has to read it.

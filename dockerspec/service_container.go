@@ -120,12 +120,8 @@ func (p *serviceParser) env(env []string) {
 
 func (p *serviceParser) chooseInit(init *bool) {
 	p.storeIf(init != nil && !*init, initPath, blank)
-	switch wanted := init != nil && *init; {
-	case p.opt.ApplyVersion < warden.ProgramsVersion:
-		if !wanted {
-			p.warn(initPath, "the program runs under Warden's init, because older managers cannot make it process 1", "upgrade all managers: `wardenctl status` names the older ones")
-		}
-	case wanted:
+	switch {
+	case init != nil && *init:
 		p.task.Container.Init = api.Init_INIT_ALWAYS
 	default:
 		p.task.Container.Init = api.Init_INIT_NEVER

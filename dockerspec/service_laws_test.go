@@ -40,9 +40,8 @@ var extras = []struct {
 	{6, `task:{container:{init:INIT_NEVER hostname:"a{{.Task.Slot}}"} platforms:{image:"nginx" names:"linux/amd64/v3" names:"linux/amd64"}}`},
 }
 
-// drawService returns a spec that wardenctl has stored, and the cluster's present apply version,
-// which may be higher than it was then.
-func drawService(t *rapid.T) (*api.ServiceSpec, uint32) {
+// drawService returns a spec that wardenctl of any release has stored.
+func drawService(t *rapid.T) *api.ServiceSpec {
 	then := rapid.Uint32Range(1, warden.ApplyVersion).Draw(t, "version at the creation")
 	spec := specgen.Spec(t, then)
 	spec.Name = "web"
@@ -54,7 +53,13 @@ func drawService(t *rapid.T) (*api.ServiceSpec, uint32) {
 	if then >= warden.NetworksVersion && len(spec.Ports) == 0 && spec.Task.Network == nil {
 		spec.Task.Network = &api.TaskNetwork{Mode: rapid.SampledFrom([]api.NetworkMode{0, api.NetworkMode_NETWORK_MODE_HOST, api.NetworkMode_NETWORK_MODE_NONE}).Draw(t, "network mode")}
 	}
-	return store(t, spec, nil, then), rapid.Uint32Range(then, warden.ApplyVersion).Draw(t, "version")
+	if then < warden.ContainersVersion {
+		return store(t, spec, spec) // An update adds no newer default.
+	}
+	if spec = store(t, spec, nil); then < warden.FirstEdition {
+		spec.Task.Edition = 0
+	}
+	return spec
 }
 
 // read returns the spec as a client gets it, after the changes that the docker command makes in
@@ -71,9 +76,9 @@ func read(t *rapid.T, spec *api.ServiceSpec) *swarm.ServiceSpec {
 
 func TestPostingBackChangesNothing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		current, version := drawService(t)
+		current := drawService(t)
 		text := toJSON(t, read(t, current))
-		if got := acceptAt(t, text, current, version); !proto.Equal(got, current) {
+		if got := accept(t, text, current); !proto.Equal(got, current) {
 			t.Fatalf("posting %s gives\n%v, want\n%v", text, got, current)
 		}
 	})
@@ -109,7 +114,7 @@ func TestOneChangeChangesNothingElse(t *testing.T) {
 		}, `replicas:7`},
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		current, _ := drawService(t)
+		current := drawService(t)
 		c := changes[rapid.IntRange(0, len(changes)-1).Draw(t, "change")]
 		d, want := read(t, current), api.Clone(current)
 		c.docker(d)
@@ -123,7 +128,7 @@ func TestOneChangeChangesNothingElse(t *testing.T) {
 		if want.Mode.Job() && want.Replicas == 7 {
 			want.MaxConcurrent = 7
 		}
-		want = store(t, want, current, warden.ApplyVersion)
+		want = store(t, want, current)
 		if got := accept(t, toJSON(t, d), current); !proto.Equal(got, want) {
 			t.Fatalf("posting %s gives\n%v, want\n%v", toJSON(t, d), got, want)
 		}
@@ -162,7 +167,7 @@ func TestRepeatedPostChangesNothing(t *testing.T) {
 		case 1:
 			current = accept(t, drawDocker(t), nil)
 		case 2:
-			if current, _ = drawService(t); current.Mode.Job() {
+			if current = drawService(t); current.Mode.Job() {
 				current = nil
 			}
 		}

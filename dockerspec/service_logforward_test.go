@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"warden"
 	"warden/api"
 	"warden/dockerspec"
 )
@@ -15,7 +14,7 @@ import (
 // The drivers journald and syslog become log forwarding, and are shown as they were sent. An
 // unsupported option gives one refusal, with a hint and without the value.
 func TestForwardingDrivers(t *testing.T) {
-	options := dockerspec.Options{ApplyVersion: warden.ApplyVersion}
+	options := dockerspec.Options{}
 	for driver, want := range map[string]*api.LogForward{
 		`{"Name":"journald"}`: {Destination: "journald"},
 		`{"Name":"journald","Options":{"tag":"{{.Name}}","mode":"non-blocking","max-size":"1m"}}`: {
@@ -58,7 +57,7 @@ func TestSyslogAddressWithoutAFraming(t *testing.T) {
 		`"tcp+lf://logs"`: "", `"tcp+octets://logs"`: "", `"tcp+tls+octets://logs"`: "",
 	} {
 		sent := fromJSON(t, webJSON("", `"LogDriver":{"Name":"syslog","Options":{"syslog-address":`+options+`}}`, ""))
-		spec, findings := dockerspec.ParseService(sent, nil, dockerspec.Options{ApplyVersion: warden.ApplyVersion})
+		spec, findings := dockerspec.ParseService(sent, nil, dockerspec.Options{})
 		got := strings.Join(findings.Warnings(), "\n")
 		if findings.Err("") != nil || (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("the address %s gives %+v, want a warning only with %q", options, findings, want)

@@ -164,7 +164,6 @@ func (p *serviceParser) tmpfsOptions(at string, m *api.Mount, o *mount.TmpfsOpti
 			m.TmpfsGid = uint32(id)
 		}
 	}
-	p.refuseNewer(at+".Options", "the owner of a tmpfs", &api.Mount{TmpfsUid: m.TmpfsUid, TmpfsGid: m.TmpfsGid})
 }
 
 // tmpfsOwner returns the options uid and gid of a tmpfs that has them.

@@ -43,10 +43,7 @@ func (p *serviceParser) privileges(v *swarm.Privileges) {
 			p.store(privilegesPath+".AppArmor.Mode", string(a.Mode))
 		}
 	}
-	if p.task.Container.NoNewPrivileges = v.NoNewPrivileges; v.NoNewPrivileges && p.opt.ApplyVersion < warden.NoNewPrivilegesVersion {
-		p.refuse(privilegesPath+".NoNewPrivileges", "older managers would ignore this setting in a zone that allows set-uid programs",
-			"upgrade all managers first; if the zone forbids set-uid programs, leave the setting out, because no task gains privileges there")
-	}
+	p.task.Container.NoNewPrivileges = v.NoNewPrivileges
 }
 
 func (f serviceFormat) privileges(k *api.Container) *swarm.Privileges {

@@ -130,7 +130,7 @@ func PruneFields(spec *api.ServiceSpec, prefixes ...string) {
 		return
 	}
 	seen := FormatServiceSpec(spec, false)
-	valid := parseService(&seen, spec, Options{ApplyVersion: warden.ApplyVersion}).spec.DockerFields
+	valid := parseService(&seen, spec, Options{}).spec.DockerFields
 	maps.DeleteFunc(spec.DockerFields, func(path, value string) bool {
 		return value != blank && valid[path] != value || slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(path, prefix) })
 	})

@@ -19,7 +19,7 @@ import (
 	"warden/servicespec"
 )
 
-var newest = dockerspec.Options{ApplyVersion: warden.ApplyVersion}
+var newest = dockerspec.Options{}
 
 // failer is the part of testing.T that rapid.T has, too.
 type failer interface {
@@ -56,9 +56,9 @@ func idOf(name string) string { return name + strings.Repeat("0", warden.IDLengt
 
 // store returns the spec that a manager stores: completed, and with the IDs and names of the
 // objects that it refers to.
-func store(t failer, spec, current *api.ServiceSpec, version uint32) *api.ServiceSpec {
+func store(t failer, spec, current *api.ServiceSpec) *api.ServiceSpec {
 	t.Helper()
-	spec, _, err := servicespec.Complete(context.Background(), spec, servicespec.Options{ApplyVersion: version, Current: current})
+	spec, _, err := servicespec.Complete(context.Background(), spec, servicespec.Options{Current: current})
 	if err != nil {
 		t.Fatalf("Complete() = %v", err)
 	}
@@ -73,23 +73,18 @@ func store(t failer, spec, current *api.ServiceSpec, version uint32) *api.Servic
 	return spec
 }
 
-// acceptAt returns the spec that is stored after a client has posted the JSON.
-func acceptAt(t failer, text string, current *api.ServiceSpec, version uint32) *api.ServiceSpec {
+// accept returns the spec that is stored after a client has posted the JSON.
+func accept(t failer, text string, current *api.ServiceSpec) *api.ServiceSpec {
 	t.Helper()
 	posted, before := fromJSON(t, text), api.Clone(current)
-	spec, found := dockerspec.ParseService(posted, current, dockerspec.Options{ApplyVersion: version})
+	spec, found := dockerspec.ParseService(posted, current, dockerspec.Options{})
 	if err := found.Err("parsing"); err != nil {
 		t.Fatalf("ParseService(%s, %v) = %v", text, current, err)
 	}
 	if !proto.Equal(current, before) || toJSON(t, posted) != toJSON(t, fromJSON(t, text)) {
 		t.Fatalf("ParseService(%s, %v) changed its arguments", text, before)
 	}
-	return store(t, spec, current, version)
-}
-
-func accept(t failer, text string, current *api.ServiceSpec) *api.ServiceSpec {
-	t.Helper()
-	return acceptAt(t, text, current, warden.ApplyVersion)
+	return store(t, spec, current)
 }
 
 // webJSON returns a spec with the given further members of its container, its task and itself.
@@ -235,7 +230,7 @@ func TestZone(t *testing.T) {
 		{`{}`, nil, "", ""}, {`{}`, nil, "dmz", "dmz"}, {`{"warden.zone":"pci"}`, nil, "dmz", "pci"},
 		{`{}`, inPCI, "dmz", "pci"}, {`{"warden.zone":""}`, inPCI, "", "pci"}, {`{"warden.zone":"default"}`, inPCI, "", "default"},
 	} {
-		got, _ := dockerspec.ParseService(fromJSON(t, webJSON("", "", `"Labels":`+c.labels)), c.current, dockerspec.Options{Zone: c.header, ApplyVersion: warden.ApplyVersion})
+		got, _ := dockerspec.ParseService(fromJSON(t, webJSON("", "", `"Labels":`+c.labels)), c.current, dockerspec.Options{Zone: c.header})
 		if got.Task.Zone != c.want || len(got.Labels) > 0 {
 			t.Errorf("%+v: the zone is %q, and the labels are %q", c, got.Task.Zone, got.Labels)
 		}
@@ -286,7 +281,7 @@ func TestUpdateKeepsTheVariablesOfSecrets(t *testing.T) {
 
 func TestUpdateNeverMovesTasksToTheNodesNetwork(t *testing.T) {
 	for _, network := range []string{`mode:NETWORK_MODE_OWN networks:{network_name:"back"}`, `mode:NETWORK_MODE_OWN`, `mode:NETWORK_MODE_NONE`} {
-		current := store(t, fromText(t, `name:"web" task:{image:"host" network:{`+network+`}}`), nil, warden.ApplyVersion)
+		current := store(t, fromText(t, `name:"web" task:{image:"host" network:{`+network+`}}`), nil)
 		got := accept(t, `{"TaskTemplate":{"ContainerSpec":{"Image":"host:latest"}}}`, current).Task
 		if got.Image != warden.HostImage || got.Network.Mode != current.Task.Network.Mode || len(got.Network.Networks) > 0 {
 			t.Errorf("after an update without networks, {%s} has the image %s and the network {%v}", network, got.Image, got.Network)
@@ -321,7 +316,7 @@ func TestInit(t *testing.T) {
 		{`entrypoint:"tini"`, "null", `"Command":["app"]`, never, false},
 		{``, "true", `"Command":["tini"],"Init":true`, always, false},
 	} {
-		current := store(t, fromText(t, `name:"web" task:{image:"nginx:1" container:{`+c.current+`}}`), nil, warden.ApplyVersion)
+		current := store(t, fromText(t, `name:"web" task:{image:"nginx:1" container:{`+c.current+`}}`), nil)
 		shown := valueAt(t, dockerspec.FormatServiceSpec(current, false), "TaskTemplate.ContainerSpec.Init")
 		got, found := dockerspec.ParseService(fromJSON(t, webJSON(c.posted, "", "")), current, newest)
 		if init := got.Task.Container.Init; shown != c.shown || init != c.want || len(found) > 0 != c.warns {
@@ -338,21 +333,6 @@ func TestLosingNoNewPrivilegesGetsAWarning(t *testing.T) {
 		if got.Task.Container.NoNewPrivileges != kept || len(found.Warnings()) == 0 != kept {
 			t.Errorf("an update with {%s} gives {%v} and the findings %v", members, got.Task.Container, found)
 		}
-	}
-}
-
-func TestOlderManagers(t *testing.T) {
-	parse := func(members string, version uint32) (*api.ServiceSpec, dockerspec.Findings) {
-		return dockerspec.ParseService(fromJSON(t, webJSON(members, `"LogDriver":{"Name":"local"}`, "")), nil, dockerspec.Options{ApplyVersion: version})
-	}
-	if got, found := parse("", warden.DockerFieldsVersion-1); got.DockerFields != nil || found != nil {
-		t.Errorf("the stored fields = %q, %v, want none", got.DockerFields, found)
-	}
-	if got, found := parse("", warden.ProgramsVersion-1); got.Task.NewSetting() != "" || len(found.Warnings()) != 1 {
-		t.Errorf("a spec without Init needs %q and has the findings %v, want Warden's init and a warning", got.Task.NewSetting(), found)
-	}
-	if _, found := parse(`"Privileges":{"NoNewPrivileges":true}`, warden.NoNewPrivilegesVersion-1); found.Err("") == nil {
-		t.Error("NoNewPrivileges is accepted although managers would ignore it")
 	}
 }
 

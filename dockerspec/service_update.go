@@ -49,7 +49,7 @@ func (p *serviceParser) update(posted *swarm.ServiceSpec, current *api.ServiceSp
 	if next.Mode == api.ServiceMode_SERVICE_MODE_REPLICATED_JOB && atOnce(next) != atOnce(asked) {
 		next.MaxConcurrent = asked.MaxConcurrent
 	}
-	if p.opt.ApplyVersion >= warden.ProgramsVersion && hasInit(t) != hasInit(asked.Task) {
+	if hasInit(t) != hasInit(asked.Task) {
 		t.Container = cmp.Or(t.Container, &api.Container{})
 		t.Container.Init = asked.Task.Container.Init
 	}

@@ -53,7 +53,6 @@ func (p *serviceParser) writers(current *api.ServiceSpec) {
 	// A contradiction is reported at the later label.
 	path := "Labels." + slices.Max(slices.Collect(maps.Keys(posted)))
 	p.report(path, next.CheckExclusive())
-	p.refuseNewer(path, "this setting", next)
 	if p.refusals > refusals {
 		return
 	}

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"warden"
 	"warden/api"
 	"warden/dockerspec"
 )
@@ -56,16 +55,9 @@ func TestRefusedLabelsAboutWriters(t *testing.T) {
 		labelled(`"Warden.exclusive_lease":"1m"`):                            "write warden.exclusive-lease",
 		webJSON(`"Labels":{"warden.exclusive":"true"}`, "", `"Labels":null`): "put it below `deploy`",
 	} {
-		_, found := dockerspec.ParseService(fromJSON(t, posted), exclusive, dockerspec.Options{ApplyVersion: warden.ApplyVersion})
+		_, found := dockerspec.ParseService(fromJSON(t, posted), exclusive, dockerspec.Options{})
 		if len(found) != 1 || !found[0].Refusal || !strings.Contains(found[0].String(), want) {
 			t.Errorf("ParseService(%s) finds %v, want one refusal with %q", posted, found, want)
-		}
-	}
-	older := dockerspec.Options{ApplyVersion: warden.ExclusiveVersion - 1}
-	for _, label := range []string{`"warden.exclusive":"true"`, `"warden.exclusive-lease":"1m"`, `"warden.shared-writes":"true"`} {
-		_, found := dockerspec.ParseService(fromJSON(t, labelled(label)), nil, older)
-		if !strings.Contains(fmt.Sprint(found.Err("")), "older managers would ignore") {
-			t.Errorf("ParseService(%s) for older managers finds %v, want a refusal", label, found)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"warden/api"
+	"warden/clusterhealth"
 )
 
 // Reachability returns Docker's word for a manager's connection to the leader.
@@ -63,8 +64,8 @@ func Node(n *api.Node, st *api.NodeState, blocks []*api.AddressBlock) Object {
 			{"Seal", nodeSeal(d.GetSeal())},
 		}, slices.Concat(shortDisks(d), claimedVolumes(d), logTroubles(d), droppedProtections(d))...)},
 		Member{"Status", append(Object{
-			{"State", st.GetLiveness().Word()},
-			{"Message", st.GetMessage()},
+			{"State", clusterhealth.NodeState(n, st)},
+			{"Message", clusterhealth.NodeMessage(n, st)},
 			{"Addr", n.GetIp()},
 			{"SessionManager", st.GetSessionManager()},
 			{"SeenAt", Stamp(st.GetSeenNs())},

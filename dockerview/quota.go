@@ -21,8 +21,7 @@ func ownQuotas(z *api.Zone) []Member {
 }
 
 // Quotas returns the member that shows the use and the limit of each quota of a zone. Processors
-// count in billionths, and a missing limit is null. Older managers report no quotas, and there is
-// no member then.
+// count in billionths, and a missing limit is null. There is no member if uses is empty.
 func Quotas(uses []*api.QuotaUse) []Member {
 	if len(uses) == 0 {
 		return nil

@@ -78,7 +78,7 @@ func parseSpec(zone, service string, encoded []byte) (*api.ServiceSpec, error) {
 	switch t := spec.Task; {
 	case spec.Name != service || t.Zone != zone:
 		return nil, invalid("the spec is for service %q in zone %q", warden.Clip(spec.Name), warden.Clip(t.Zone))
-	case t.Edition > warden.EditionsVersion:
+	case t.Edition > warden.FirstEdition:
 		return nil, warden.Errorf(warden.CodeUnsupported, "", "this version of Warden does not know edition %d of the defaults", t.Edition)
 	case spec.Run != nil:
 		return nil, invalid("a guarded zone runs no containers of `docker run`")

@@ -23,6 +23,7 @@ type Client struct {
 	folder    Folder
 	reference string
 	options   []grpc.DialOption
+	require   func(*api.WhoAmIReply) error // may be nil
 	// full while a call connects, so that the other calls wait for its link
 	dialling chan struct{}
 	closing  sync.WaitGroup // the retired links that are being closed
@@ -129,9 +130,29 @@ func (c *Client) Connect(ctx context.Context) (*api.WhoAmIReply, error) {
 	return l.me, nil
 }
 
-// use returns the link for a call, and connects if necessary. The link stays open until done is
-// called. done may be called repeatedly.
+// Require makes the client use only the managers for which check returns nil. If it finds none, a
+// call fails with the error of check, and is not sent. Call Require before the first call.
+func (c *Client) Require(check func(*api.WhoAmIReply) error) { c.require = check }
+
+// use is like useAny, but leaves a manager that c.require refuses.
 func (c *Client) use(ctx context.Context) (l *link, done func(), err error) {
+	for try := 1; ; try++ {
+		if l, done, err = c.useAny(ctx); err != nil || c.require == nil {
+			return l, done, err
+		}
+		if err = c.require(l.me); err == nil {
+			return l, done, nil
+		}
+		done()
+		if !c.retire(l) || try == callTries {
+			return nil, nil, err
+		}
+	}
+}
+
+// useAny returns the link for a call, and connects if necessary. The link stays open until done
+// is called. done may be called repeatedly.
+func (c *Client) useAny(ctx context.Context) (l *link, done func(), err error) {
 	select {
 	case c.dialling <- struct{}{}:
 		defer func() { <-c.dialling }()

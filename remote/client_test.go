@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -165,4 +166,35 @@ func TestAContextAsksDiscoveryWhenNoKnownManagerAnswers(t *testing.T) {
 	if stored := must(f.Read("a")); len(stored.Addresses) > 0 || stranger.proofs > 0 {
 		t.Errorf("the context keeps the addresses %q, and a stranger has seen %d proofs, want none", stored.Addresses, stranger.proofs)
 	}
+}
+
+func TestRequireKeepsCallsFromAManager(t *testing.T) {
+	c := newCluster(t)
+	unfit := []string{c.start(ca.RoleManager).id}
+	fit := c.start(ca.RoleManager)
+	folder, refusal := c.login(nil), warden.Errorf(warden.CodeUnsupported, "", "too old")
+	call := func() (address string, err error) {
+		client := must(folder.Open("a"))
+		defer client.Close()
+		client.Require(func(me *api.WhoAmIReply) error {
+			if slices.Contains(unfit, me.NodeId) {
+				return refusal
+			}
+			return nil
+		})
+		_, err = api.NewControlClient(client).RemoveService(t.Context(), &api.ReferenceRequest{})
+		return client.Address(), err
+	}
+	if address, err := call(); err != nil || address != fit.address {
+		t.Errorf("RemoveService() = %v at %s, want an answer from %s", err, address, fit.address)
+	}
+	unfit = append(unfit, fit.id)
+	if _, err := call(); !errors.Is(err, refusal) {
+		t.Errorf("RemoveService() without a fit manager = %v, want %v", err, refusal)
+	}
+	c.with(func() {
+		if len(c.requests) != 1 {
+			t.Errorf("the managers have got %d changes, want 1", len(c.requests))
+		}
+	})
 }

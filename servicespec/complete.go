@@ -30,9 +30,10 @@ import (
 
 // Options holds everything that Complete needs besides the spec.
 type Options struct {
-	// ApplyVersion is the cluster's apply version. Complete leaves out the defaults that managers
-	// of this version do not know. Zero stands for the first release, so always set this field.
-	ApplyVersion uint32
+	// Guarded says that the spec will be signed for a guarded zone. The same request must then give
+	// the same bytes in every release, whatever the managers say. Such a spec never gets a default
+	// that release 0.3 lacks, so EarlyPeers has no effect. Nodes is not asked.
+	Guarded bool
 
 	// Current is the spec that an update replaces. It is nil for a new service.
 	Current *api.ServiceSpec
@@ -51,8 +52,8 @@ type Options struct {
 	// missing targets to the manager.
 	NamesMayBeIDs bool
 
-	// EarlyPeers sets api.ServiceSpec.EarlyPeers in a new service if the cluster knows that
-	// setting. Clients set it for specs that were written for Swarm, whose programs rely on it.
+	// EarlyPeers sets api.ServiceSpec.EarlyPeers in a new service. Clients set it for specs that
+	// were written for Swarm, whose programs rely on it.
 	EarlyPeers bool
 }
 
@@ -83,9 +84,9 @@ const (
 // A new service that runs an image gets ordinary confinement and a network of its own. A new
 // service that runs a program of the host stays strict, and shares the node's network unless it
 // publishes ports or joins networks. The image is pinned to its digest. The number of replicas has
-// no default here, because zero is a valid number. A new service records the newest edition that
-// the cluster knows, which selects the defaults that nodes apply. TaskSpec.Templates is set if the
-// spec has placeholders that need it.
+// no default here, because zero is a valid number. A new service records the newest edition, which
+// selects the defaults that nodes apply. TaskSpec.Templates is set if the spec has placeholders
+// that need it.
 //
 // An update that leaves out the zone, the confinement or the edition keeps that of the current
 // spec. A service without a network setting gets one only if the update needs it, or if no node can
@@ -93,16 +94,14 @@ const (
 // missing bridge, defaults alone therefore never replace the tasks of an older service.
 //
 // Complete is deterministic and idempotent as long as opt.Images and opt.Nodes give the same
-// answers. It does no I/O of its own. Errors: CodeInvalid if the spec has no task,
-// CodeUnsupported for placeholders or an identity that the cluster is too old for, and the errors
+// answers. It does no I/O of its own. Errors: CodeInvalid if the spec has no task, and the errors
 // of opt.Images.
 func Complete(ctx context.Context, spec *api.ServiceSpec, opt Options) (*api.ServiceSpec, []warden.Reason, error) {
 	if spec.GetTask() == nil {
 		return nil, nil, warden.Errorf(warden.CodeInvalid, "completing the spec of a service", "the spec has no task")
 	}
-	if spec.Task.Identity != nil && opt.ApplyVersion < warden.IdentityVersion {
-		return nil, nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "older managers would run the tasks without an identity"),
-			"upgrade all managers first: `wardenctl status` names the others")
+	if opt.Guarded {
+		opt.EarlyPeers, opt.Nodes = false, nil
 	}
 	spec = api.Clone(spec)
 	t, current := spec.Task, opt.Current.GetTask()
@@ -111,20 +110,13 @@ func Complete(ctx context.Context, spec *api.ServiceSpec, opt Options) (*api.Ser
 		t.Resources = &api.Resources{}
 	}
 	completePolicies(spec, opt.Current)
-	if opt.ApplyVersion >= warden.ContainersVersion {
-		completeContainer(t, current)
-	}
-	completeEdition(t, current, opt.ApplyVersion)
-	if opt.EarlyPeers && opt.Current == nil && opt.ApplyVersion >= warden.EarlyPeersVersion {
+	completeContainer(t, current)
+	completeEdition(t, current)
+	if opt.EarlyPeers && opt.Current == nil {
 		spec.EarlyPeers = true
 	}
-	warnings, err := completeTemplates(t, opt)
-	if err != nil {
-		return nil, nil, err
-	}
-	if opt.ApplyVersion >= warden.NetworksVersion {
-		warnings = append(warnings, completeNetwork(ctx, spec, opt)...)
-	}
+	warnings := completeTemplates(t, opt)
+	warnings = append(warnings, completeNetwork(ctx, spec, opt)...)
 	warnings = append(warnings, completeSchedule(spec.Schedule, opt.Current.GetSchedule())...)
 	more, err := pinImage(ctx, t, opt)
 	if err != nil {
@@ -134,8 +126,8 @@ func Complete(ctx context.Context, spec *api.ServiceSpec, opt Options) (*api.Ser
 		completeTargets(t.Secrets, api.Kind_KIND_SECRET)
 		completeTargets(t.Configs, api.Kind_KIND_CONFIG)
 	}
-	Normalize(spec, opt.ApplyVersion)
-	if err := taskspec.CheckVarRun(t.Values(opt.ApplyVersion)); err != nil {
+	Normalize(spec)
+	if err := taskspec.CheckVarRun(t.Values(warden.ApplyVersion)); err != nil {
 		more = append(more, warden.Reason{Class: WarnVarRun, Text: "nodes will probably reject the tasks: " + err.Error() + "; " + warden.HintOf(err)})
 	}
 	return spec, slices.Concat(warnings, more, channelWarnings(t), reloadWarnings(t)), nil
@@ -164,9 +156,9 @@ func channelWarnings(t *api.TaskSpec) (warnings []warden.Reason) {
 	return warnings
 }
 
-// completePolicies leaves out the mode and the update settings that equal their defaults, because
-// older managers refuse specs that have them. A setting that means the same as in the current spec
-// keeps its spelling from there, so that an update without a change makes no new version.
+// completePolicies leaves out the mode and the update settings that equal their defaults, as stored
+// specs and signed orders do. A setting that means the same as in the current spec keeps its
+// spelling from there, so that an update without a change makes no new version.
 func completePolicies(spec, current *api.ServiceSpec) {
 	if spec.Mode == api.ServiceMode_SERVICE_MODE_REPLICATED {
 		spec.Mode = api.ServiceMode_SERVICE_MODE_UNSPECIFIED
@@ -210,15 +202,14 @@ func shortest(p *api.UpdatePolicy) *api.UpdatePolicy {
 }
 
 // completeEdition chooses the edition of the defaults if t names none. A new service gets the
-// newest edition that the cluster knows. An update keeps the edition of the current spec, even if
-// that edition is 0. current is nil for a new service.
-func completeEdition(t, current *api.TaskSpec, applyVersion uint32) {
-	switch {
-	case current != nil:
-		t.Edition = cmp.Or(t.Edition, current.Edition)
-	case applyVersion >= warden.EditionsVersion:
-		t.Edition = cmp.Or(t.Edition, warden.EditionsVersion)
+// newest edition. An update keeps the edition of the current spec, even if that edition is 0.
+// current is nil for a new service.
+func completeEdition(t, current *api.TaskSpec) {
+	edition := uint32(warden.FirstEdition)
+	if current != nil {
+		edition = current.Edition
 	}
+	t.Edition = cmp.Or(t.Edition, edition)
 }
 
 // completeContainer chooses the confinement if t has none. current is nil for a new service.

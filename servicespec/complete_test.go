@@ -50,8 +50,8 @@ func (all nodes) NodesOf(context.Context, string) iter.Seq2[*api.Node, error] {
 	}
 }
 
-func node(version uint32, trouble string, availability api.Availability) *api.Node {
-	return &api.Node{Hostname: "w1", Availability: availability, Description: &api.NodeDescription{ApplyVersion: version, Network: &api.NetworkReport{Trouble: trouble}}}
+func node(trouble string, availability api.Availability) *api.Node {
+	return &api.Node{Hostname: "w1", Availability: availability, Description: &api.NodeDescription{Network: &api.NetworkReport{Trouble: trouble}}}
 }
 
 // parse reads a spec in protobuf's text format. It returns nil for "".
@@ -67,7 +67,7 @@ func parse(t *testing.T, text string) *api.ServiceSpec {
 	return spec
 }
 
-// Complete gives a new service the defaults of the cluster's version, and keeps explicit settings.
+// Complete gives a new service the defaults, and keeps explicit settings.
 // An update inherits from the current spec instead of gaining newer defaults.
 func TestComplete(t *testing.T) {
 	const (
@@ -77,47 +77,43 @@ func TestComplete(t *testing.T) {
 		host     = `network{mode:NETWORK_MODE_HOST} `
 		ordinary = `container{confinement:CONFINEMENT_ORDINARY} `
 		pinned   = `image:"nginx` + digest + `" platforms{image:"nginx` + digest + `" names:"linux/amd64"} `
-		newest   = warden.ApplyVersion
 	)
 	for _, c := range []struct {
 		name                string
-		version             uint32
 		current, spec, want string
 	}{
-		{"an image", newest, "", `task{image:"nginx"}`, `task{` + pinned + base + own + ordinary + `}`},
-		{"a program of the host", newest, "", `task{image:"host"}`, `task{image:"host" ` + base + host + `}`},
-		{"a cluster without container settings", 3, "", `task{image:"nginx"}`, `task{image:"nginx` + digest + `" ` + base + own + `}`},
-		{"a cluster without networks", 2, "", `task{image:"host"}`, `task{image:"host" ` + base + `}`},
-		{"explicit settings stay", newest, "", `task{image:"nginx" ` + host + `container{confinement:CONFINEMENT_STRICT}}`,
+		{"an image", "", `task{image:"nginx"}`, `task{` + pinned + base + own + ordinary + `}`},
+		{"a program of the host", "", `task{image:"host"}`, `task{image:"host" ` + base + host + `}`},
+		{"explicit settings stay", "", `task{image:"nginx" ` + host + `container{confinement:CONFINEMENT_STRICT}}`,
 			`task{` + pinned + base + host + `container{confinement:CONFINEMENT_STRICT}}`},
-		{"a port", newest, "", `task{image:"host"} ports{target:80}`,
+		{"a port", "", `task{image:"host"} ports{target:80}`,
 			`task{image:"host" ` + base + own + `} ports{target:80 protocol:PROTOCOL_TCP mode:PUBLISH_INGRESS}`},
-		{"a network", newest, "", `task{image:"host" network{networks{network_name:"a"}}}`,
+		{"a network", "", `task{image:"host" network{networks{network_name:"a"}}}`,
 			`task{image:"host" ` + base + `network{mode:NETWORK_MODE_OWN networks{network_name:"a"}}}`},
-		{"a job", newest, "", `mode:SERVICE_MODE_GLOBAL_JOB task{image:"host"}`,
+		{"a job", "", `mode:SERVICE_MODE_GLOBAL_JOB task{image:"host"}`,
 			`mode:SERVICE_MODE_GLOBAL_JOB task{image:"host" ` + strings.Replace(base, "RESTART_ANY", "RESTART_ON_FAILURE", 1) + host + `}`},
-		{"files under ordinary confinement", newest, "", `task{image:"nginx" secrets{secret_name:"s"} configs{secret_name:"c"}}`,
+		{"files under ordinary confinement", "", `task{image:"nginx" secrets{secret_name:"s"} configs{secret_name:"c"}}`,
 			`task{` + pinned + base + own + ordinary + `secrets{secret_name:"s" target:"s" mode:0444} configs{secret_name:"c" target:"/c" mode:0444}}`},
-		{"files under strict confinement", newest, "", `task{image:"host" secrets{secret_name:"s" on_change:ON_CHANGE_RESTART} secrets{secret_id:"x" on_change:ON_CHANGE_SIGNAL signal:"hup"}}`,
+		{"files under strict confinement", "", `task{image:"host" secrets{secret_name:"s" on_change:ON_CHANGE_RESTART} secrets{secret_id:"x" on_change:ON_CHANGE_SIGNAL signal:"hup"}}`,
 			`task{image:"host" ` + base + host + `secrets{secret_name:"s" target:"s" mode:0400} secrets{secret_id:"x" mode:0400 on_change:ON_CHANGE_SIGNAL signal:"SIGHUP"}}`},
-		{"spellings", newest, "", `mode:SERVICE_MODE_REPLICATED update{parallelism:1 order:UPDATE_ORDER_STOP_FIRST} rollback{failure_action:FAILURE_ACTION_PAUSE} placement{affinities:"service == db"}
+		{"spellings", "", `mode:SERVICE_MODE_REPLICATED update{parallelism:1 order:UPDATE_ORDER_STOP_FIRST} rollback{failure_action:FAILURE_ACTION_PAUSE} placement{affinities:"service == db"}
 			task{image:"host" constraints:"node.role == Worker" constraints:"nonsense"}`,
 			`rollback{} placement{affinities:"service==db"} task{image:"host" ` + base + host + `constraints:"node.role==worker" constraints:"nonsense"}`},
 
-		{"an update of an old service", newest, `task{image:"nginx" ` + stored + `}`, `task{image:"nginx"}`, `task{` + pinned + stored + `}`},
-		{"an update that publishes a port of an old service", newest, `task{image:"host" ` + stored + `}`, `task{image:"host"} ports{target:80}`,
+		{"an update of an old service", `task{image:"nginx" ` + stored + `}`, `task{image:"nginx"}`, `task{` + pinned + stored + `}`},
+		{"an update that publishes a port of an old service", `task{image:"host" ` + stored + `}`, `task{image:"host"} ports{target:80}`,
 			`task{image:"host" ` + stored + own + `} ports{target:80 protocol:PROTOCOL_TCP mode:PUBLISH_INGRESS}`},
-		{"an update keeps zone, confinement and platforms", newest, `task{` + pinned + `zone:"pci" ` + own + ordinary + `}`, `task{image:"nginx` + digest + `"}`,
+		{"an update keeps zone, confinement and platforms", `task{` + pinned + `zone:"pci" ` + own + ordinary + `}`, `task{image:"nginx` + digest + `"}`,
 			`task{` + pinned + strings.Replace(stored, "default", "pci", 1) + own + ordinary + `}`},
-		{"an update from the host to an image stays strict", newest, `task{image:"host" ` + base + host + `}`, `task{image:"nginx" ` + host + `}`, `task{` + pinned + base + host + `}`},
-		{"an update from an image to the host becomes strict", newest, `task{` + pinned + base + own + ordinary + `}`, `task{image:"host" ` + own + `}`, `task{image:"host" ` + base + own + `}`},
-		{"an update drops the platforms of the old image", newest, `task{` + pinned + base + own + `}`, `task{image:"host" platforms{image:"nginx" names:"linux/amd64"} ` + own + `}`,
+		{"an update from the host to an image stays strict", `task{image:"host" ` + base + host + `}`, `task{image:"nginx" ` + host + `}`, `task{` + pinned + base + host + `}`},
+		{"an update from an image to the host becomes strict", `task{` + pinned + base + own + ordinary + `}`, `task{image:"host" ` + own + `}`, `task{image:"host" ` + base + own + `}`},
+		{"an update drops the platforms of the old image", `task{` + pinned + base + own + `}`, `task{image:"host" platforms{image:"nginx" names:"linux/amd64"} ` + own + `}`,
 			`task{image:"host" ` + base + own + `}`},
 	} {
-		got, warnings, err := servicespec.Complete(t.Context(), parse(t, c.spec), servicespec.Options{ApplyVersion: c.version, Current: parse(t, c.current), Images: registry{}})
+		got, warnings, err := servicespec.Complete(t.Context(), parse(t, c.spec), servicespec.Options{Current: parse(t, c.current), Images: registry{}})
 		want := parse(t, c.want)
-		if c.current == "" && c.version == newest {
-			want.Task.Edition = warden.EditionsVersion
+		if c.current == "" {
+			want.Task.Edition = warden.FirstEdition
 		}
 		if err != nil || len(warnings) > 0 || !proto.Equal(got, want) {
 			t.Errorf("%s: Complete(%s) = %v, %v, %v\nwant %v", c.name, c.spec, got, warnings, err, want)
@@ -126,18 +122,16 @@ func TestComplete(t *testing.T) {
 }
 
 func TestEdition(t *testing.T) {
-	const first = warden.EditionsVersion
+	const first = warden.FirstEdition
 	for _, c := range []struct {
-		version       uint32
 		current, spec string
 		want          uint32
 	}{
-		{first, "", `task{}`, first}, {first - 1, "", `task{}`, 0},
-		{first, `task{}`, `task{}`, 0}, {first, `task{edition:6}`, `task{}`, first}, {first, `task{}`, `task{edition:6}`, first},
+		{"", `task{}`, first}, {`task{}`, `task{}`, 0}, {`task{edition:6}`, `task{}`, first}, {`task{}`, `task{edition:6}`, first},
 	} {
-		got, _, err := servicespec.Complete(t.Context(), parse(t, c.spec), servicespec.Options{ApplyVersion: c.version, Current: parse(t, c.current)})
+		got, _, err := servicespec.Complete(t.Context(), parse(t, c.spec), servicespec.Options{Current: parse(t, c.current)})
 		if err != nil || got.Task.Edition != c.want {
-			t.Errorf("Complete(%s) after %q at apply version %d = %v, %v, want edition %d", c.spec, c.current, c.version, got, err, c.want)
+			t.Errorf("Complete(%s) after %q = %v, %v, want edition %d", c.spec, c.current, got, err, c.want)
 		}
 	}
 }
@@ -151,7 +145,7 @@ func TestNamesMayBeIDs(t *testing.T) {
 }
 
 func TestRegistryFails(t *testing.T) {
-	opt := servicespec.Options{ApplyVersion: warden.ApplyVersion, Images: registry{}}
+	opt := servicespec.Options{Images: registry{}}
 	got, warnings, err := servicespec.Complete(t.Context(), parse(t, `task{image:"local"}`), opt)
 	if err != nil || got.Task.Image != "local" || len(warnings) != 1 || warnings[0].Class != servicespec.WarnNoDigest {
 		t.Errorf("Complete(local) = %v, %v, %v, want the unchanged image and a warning", got, warnings, err)
@@ -170,22 +164,21 @@ func TestSpecWithoutTask(t *testing.T) {
 }
 
 // A new image falls back to the engine's bridge only if it asks for no network feature, and every
-// active node is too old for networks or reports trouble with them.
+// active node reports trouble with networks.
 func TestEngineBridge(t *testing.T) {
 	const active, drained = api.Availability_AVAILABILITY_ACTIVE, api.Availability_AVAILABILITY_DRAIN
 	const image = `task{image:"nginx" zone:"pci"}`
-	troubled, starting := node(3, "this host has no /dev/net/tun", active), node(3, "", active)
+	troubled, starting := node("this host has no /dev/net/tun", active), node("", active)
 	for _, c := range []struct {
 		current, spec string
 		nodes         nodes
 		why           string // "" if the service must get a network
 	}{
-		{"", image, nodes{troubled, node(3, "", drained)}, "no node of zone pci can connect tasks to networks (w1: this host has no /dev/net/tun), so"},
-		{"", image, nodes{node(2, "", active)}, "no node of zone pci can connect tasks to networks (w1: its warden is older), so"},
+		{"", image, nodes{troubled, node("", drained)}, "no node of zone pci can connect tasks to networks (w1: this host has no /dev/net/tun), so"},
 		{"", image, nodes{troubled, starting}, ""},
 		{"", image, nodes{{Hostname: "just-joined", Availability: active}}, ""},
 		{"", image, nodes{{Hostname: "never-connected", Availability: active}, troubled}, "no node of zone pci can connect tasks to networks (w1: this"},
-		{"", image, nodes{node(2, "", drained)}, ""},
+		{"", image, nodes{node("", drained)}, ""},
 		{"", image, nodes{troubled, nil}, ""},
 		{"", image, nodes{}, ""},
 		{"", image + ` ports{target:80}`, nodes{troubled}, ""},
@@ -193,7 +186,7 @@ func TestEngineBridge(t *testing.T) {
 		{"", `task{image:"nginx" network{mode:NETWORK_MODE_OWN}}`, nodes{troubled}, ""},
 		{`task{network{mode:NETWORK_MODE_OWN}}`, image, nodes{troubled}, ""},
 	} {
-		got, warnings, err := servicespec.Complete(t.Context(), parse(t, c.spec), servicespec.Options{ApplyVersion: warden.ApplyVersion, Current: parse(t, c.current), Nodes: c.nodes})
+		got, warnings, err := servicespec.Complete(t.Context(), parse(t, c.spec), servicespec.Options{Current: parse(t, c.current), Nodes: c.nodes})
 		warned := slices.ContainsFunc(warnings, func(w warden.Reason) bool {
 			return w.Class == servicespec.WarnEngineBridge && strings.HasPrefix(w.Text, c.why)
 		})
@@ -207,7 +200,7 @@ func TestEngineBridge(t *testing.T) {
 func TestBridgeThatNoNodeHas(t *testing.T) {
 	const active, drained = api.Availability_AVAILABILITY_ACTIVE, api.Availability_AVAILABILITY_DRAIN
 	const image, file, taken = `task{image:"nginx"}`, `task{image:"oci:/images/web"}`, "the port is taken"
-	engine, bare := node(3, taken, active), node(3, taken, active)
+	engine, bare := node(taken, active), node(taken, active)
 	bare.Description.Abilities = []*api.Ability{{Kind: warden.KindImage, LacksBridge: true}}
 	for _, c := range []struct {
 		current, spec string
@@ -215,34 +208,34 @@ func TestBridgeThatNoNodeHas(t *testing.T) {
 		wantOwn       bool
 	}{
 		{"", image, nodes{bare}, true},
-		{"", image, nodes{bare, node(3, taken, drained)}, true},
+		{"", image, nodes{bare, node(taken, drained)}, true},
 		{"", image, nodes{bare, engine}, false},
 		{"", file, nodes{engine}, true},
 		{image, image, nodes{bare}, true},
 		{file, file, nodes{engine}, true},
-		{image, image, nodes{bare, node(3, "", drained)}, false},
+		{image, image, nodes{bare, node("", drained)}, false},
 		{image, image, nodes{bare, nil}, false},
 		{image, image, nodes{}, false},
 		{`task{image:"host"}`, `task{image:"host"}`, nodes{bare}, false},
 	} {
-		opt := servicespec.Options{ApplyVersion: warden.ApplyVersion, Current: parse(t, c.current), Nodes: c.nodes}
+		opt := servicespec.Options{Current: parse(t, c.current), Nodes: c.nodes}
 		if got, _, err := servicespec.Complete(t.Context(), parse(t, c.spec), opt); err != nil || got.Task.OwnNetwork() != c.wantOwn {
 			t.Errorf("Complete(%s) after %q with nodes %v = %v, %v, want its own network: %t", c.spec, c.current, c.nodes, got, err, c.wantOwn)
 		}
 	}
 }
 
-// Only a new service gets early peers, and only if the cluster knows them.
+// Only a new service gets early peers, and only outside guarded zones.
 func TestEarlyPeers(t *testing.T) {
 	spec := parse(t, `task{image:"host"}`)
 	for _, c := range []struct {
 		opt  servicespec.Options
 		want bool
 	}{
-		{servicespec.Options{EarlyPeers: true, ApplyVersion: warden.EarlyPeersVersion}, true},
-		{servicespec.Options{EarlyPeers: true, ApplyVersion: warden.EarlyPeersVersion - 1}, false},
-		{servicespec.Options{EarlyPeers: true, ApplyVersion: warden.EarlyPeersVersion, Current: spec}, false},
-		{servicespec.Options{ApplyVersion: warden.EarlyPeersVersion}, false},
+		{servicespec.Options{EarlyPeers: true}, true},
+		{servicespec.Options{EarlyPeers: true, Guarded: true}, false},
+		{servicespec.Options{EarlyPeers: true, Current: spec}, false},
+		{servicespec.Options{}, false},
 	} {
 		if got, _, err := servicespec.Complete(t.Context(), spec, c.opt); err != nil || got.EarlyPeers != c.want {
 			t.Errorf("Complete(%+v) = %v, %v, want early peers: %t", c.opt, got, err, c.want)

@@ -13,13 +13,18 @@ import (
 	"warden/test/specgen"
 )
 
+// drawSpec returns a spec of any release.
+func drawSpec(t *rapid.T) *api.ServiceSpec {
+	return specgen.Spec(t, rapid.Uint32Range(0, warden.ApplyVersion).Draw(t, "version"))
+}
+
 func drawOptions(t *rapid.T) servicespec.Options {
-	opt := servicespec.Options{ApplyVersion: rapid.Uint32Range(0, warden.ApplyVersion).Draw(t, "version"), NamesMayBeIDs: rapid.Bool().Draw(t, "IDs")}
+	opt := servicespec.Options{Guarded: rapid.Bool().Draw(t, "guarded"), NamesMayBeIDs: rapid.Bool().Draw(t, "IDs")}
 	if rapid.Bool().Draw(t, "registry") {
 		opt.Images = registry{}
 	}
-	if rapid.Bool().Draw(t, "old node") {
-		opt.Nodes = nodes{node(2, "", api.Availability_AVAILABILITY_ACTIVE)}
+	if rapid.Bool().Draw(t, "troubled node") {
+		opt.Nodes = nodes{node("no tunnel", api.Availability_AVAILABILITY_ACTIVE)}
 	}
 	return opt
 }
@@ -37,9 +42,9 @@ func complete(t *rapid.T, spec *api.ServiceSpec, opt servicespec.Options) (*api.
 func TestCompleteLaws(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		opt := drawOptions(t)
-		spec := specgen.Spec(t, opt.ApplyVersion)
+		spec := drawSpec(t)
 		if rapid.Bool().Draw(t, "is update") {
-			opt.Current = specgen.Spec(t, opt.ApplyVersion)
+			opt.Current = drawSpec(t)
 		}
 		asked, current := api.Clone(spec), api.Clone(opt.Current)
 		once, warnings := complete(t, spec, opt)
@@ -60,15 +65,13 @@ func TestCompleteLaws(t *testing.T) {
 func TestRepeatedRequestChangesNothing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		opt := drawOptions(t)
-		asked := specgen.Spec(t, opt.ApplyVersion)
+		asked := drawSpec(t)
+		if rapid.Bool().Draw(t, "created before the defaults") {
+			opt.Current = asked
+		}
 		opt.Current, _ = complete(t, asked, opt)
-		opt.ApplyVersion = rapid.Uint32Range(opt.ApplyVersion, warden.ApplyVersion).Draw(t, "later version")
 		for _, spec := range []*api.ServiceSpec{asked, opt.Current} {
 			got, _ := complete(t, spec, opt)
-			if opt.Current.Task.Platforms == nil {
-				// Newer managers record the platforms, which replaces no task.
-				got.Task.Platforms = nil
-			}
 			if !proto.Equal(got, opt.Current) {
 				t.Fatalf("Complete(%v) = %v, want the current spec %v", spec, got, opt.Current)
 			}

@@ -77,11 +77,11 @@ func whyNoNetwork(ctx context.Context, nodes NodeLister, zone string) (why strin
 		// A node that has just started does not connect tasks yet, but it reports no trouble
 		// either.
 		trouble := n.GetDescription().GetNetwork().GetTrouble()
-		if n.Connects() || n.GetDescription().GetApplyVersion() >= warden.NetworksVersion && trouble == "" {
+		if n.Connects() || trouble == "" {
 			return ""
 		}
 		if why == "" && !n.LacksBridge() {
-			why = fmt.Sprintf("no node of zone %s can connect tasks to networks (%s: %s)", zone, n.GetHostname(), cmp.Or(trouble, "its warden is older"))
+			why = fmt.Sprintf("no node of zone %s can connect tasks to networks (%s: %s)", zone, n.GetHostname(), trouble)
 		}
 	}
 	return why

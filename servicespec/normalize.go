@@ -21,7 +21,7 @@ import (
 //
 // The spec must have a task. Normalize is idempotent. It must never get a default that changes what
 // the spec of an older client means.
-func Normalize(spec *api.ServiceSpec, applyVersion uint32) {
+func Normalize(spec *api.ServiceSpec) {
 	t := spec.Task
 	restart := api.RestartCondition_RESTART_ANY
 	if spec.HasRounds() { // The next round is the next attempt.
@@ -41,7 +41,7 @@ func Normalize(spec *api.ServiceSpec, applyVersion uint32) {
 	t.Restart = cmp.Or(t.Restart, restart)
 	t.StopGraceNs = cmp.Or(t.StopGraceNs, int64(warden.StopGraceDefault))
 	t.Zone = cmp.Or(t.Zone, warden.DefaultZone)
-	if !hasPlatforms(t) || applyVersion < warden.ContainersVersion {
+	if !hasPlatforms(t) {
 		t.Platforms = nil
 	}
 	if proto.Size(spec.Placement) == 0 {

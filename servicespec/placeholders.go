@@ -68,7 +68,7 @@ func settingsOf(t *api.TaskSpec) (all []setting) {
 // The current spec may have placeholders that its tasks get as plain text, because it is older than
 // Templates. They stay plain text until an update changes their own setting. If the update needs
 // Templates for another setting, they are escaped.
-func completeTemplates(t *api.TaskSpec, opt Options) (warnings []warden.Reason, err error) {
+func completeTemplates(t *api.TaskSpec, opt Options) (warnings []warden.Reason) {
 	warn := func(format string, args ...any) {
 		warnings = append(warnings, warden.Reason{Class: WarnPlainBraces, Text: fmt.Sprintf(format, args...)})
 	}
@@ -96,16 +96,6 @@ func completeTemplates(t *api.TaskSpec, opt Options) (warnings []warden.Reason, 
 			warn("the source %q keeps its braces: placeholders cannot choose the path of a bind mount", warden.Clip(m.Source))
 		}
 	}
-	if opt.ApplyVersion < warden.ProgramsVersion {
-		for _, s := range asked {
-			if !s.canBePlain() {
-				return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "older managers do not support the placeholders in %s", s),
-					"upgrade all managers first: `wardenctl status` names the others")
-			}
-			warn("%s keeps its braces, because older managers do not support placeholders", s)
-		}
-		return warnings, nil
-	}
 	t.Templates = len(asked) > 0 || current.GetTemplates() && slices.EqualFunc(had, settingsOf(t), setting.equal)
 	for _, s := range plain {
 		if t.Templates {
@@ -113,5 +103,5 @@ func completeTemplates(t *api.TaskSpec, opt Options) (warnings []warden.Reason, 
 		}
 		warn("%s keeps its braces, as it has so far. To have its placeholders replaced, set it again with a change, such as a space after the opening braces", s)
 	}
-	return warnings, nil
+	return warnings
 }

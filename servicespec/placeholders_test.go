@@ -13,38 +13,35 @@ import (
 
 func TestTemplatesOnlyWhereNeeded(t *testing.T) {
 	const (
-		now, before = warden.ProgramsVersion, warden.ProgramsVersion - 1
-		node        = `env:"N={{.Node.ID}}" `
-		volume      = `mounts{type:MOUNT_TYPE_VOLUME `
+		node   = `env:"N={{.Node.ID}}" `
+		volume = `mounts{type:MOUNT_TYPE_VOLUME `
 	)
 	for _, c := range []struct {
 		name          string
-		version       uint32
 		current, spec string // the fields of the task
 		want          bool
 		env           []string // nil: unchanged
 		warning       string
 	}{
-		{name: "environment", version: now, spec: node, want: true},
-		{name: "host name", version: now, spec: `container{hostname:"db-{{.Task.Slot}}"}`, want: true},
-		{name: "target", version: now, spec: volume + `target:"/{{.Task.Slot}}"}`, want: true},
-		{name: "volume", version: now, spec: volume + `source:"{{.Node.ID}}"}`, want: true},
-		{name: "volume that every node can name", version: now, spec: volume + `source:"{{ .Service.Name }}-{{.Task.Slot}}"}`},
-		{name: "other braces", version: now, spec: `env:"F={{.Name}}" env:"{{.Task.ID}}=x" command:"{{.Task.ID}}"`},
-		{name: "a misspelling", version: now, spec: `env:"N=hush{{.Node.Name}}"`, warning: `"N" has braces that are not a placeholder`},
-		{name: "bind mount", version: now, spec: `mounts{type:MOUNT_TYPE_BIND source:"/{{.Task.ID}}"}`, warning: "bind mount"},
-		{name: "older managers", version: before, spec: node, warning: "older managers"},
+		{name: "environment", spec: node, want: true},
+		{name: "host name", spec: `container{hostname:"db-{{.Task.Slot}}"}`, want: true},
+		{name: "target", spec: volume + `target:"/{{.Task.Slot}}"}`, want: true},
+		{name: "volume", spec: volume + `source:"{{.Node.ID}}"}`, want: true},
+		{name: "volume that every node can name", spec: volume + `source:"{{ .Service.Name }}-{{.Task.Slot}}"}`},
+		{name: "other braces", spec: `env:"F={{.Name}}" env:"{{.Task.ID}}=x" command:"{{.Task.ID}}"`},
+		{name: "a misspelling", spec: `env:"N=hush{{.Node.Name}}"`, warning: `"N" has braces that are not a placeholder`},
+		{name: "bind mount", spec: `mounts{type:MOUNT_TYPE_BIND source:"/{{.Task.ID}}"}`, warning: "bind mount"},
 
-		{name: "an older service", version: now, current: node, spec: node + `env:"A=b"`, warning: `"N" keeps its braces`},
-		{name: "an older service respells", version: now, current: node, spec: `env:"N={{ .Node.ID }}"`, want: true},
-		{name: "an older service asks by name", version: now, current: node, spec: node + `templates:true`, want: true},
-		{name: "an older service gets a placeholder", version: now, current: node, spec: node + `env:"S={{.Task.Slot}}"`, want: true,
+		{name: "an older service", current: node, spec: node + `env:"A=b"`, warning: `"N" keeps its braces`},
+		{name: "an older service respells", current: node, spec: `env:"N={{ .Node.ID }}"`, want: true},
+		{name: "an older service asks by name", current: node, spec: node + `templates:true`, want: true},
+		{name: "an older service gets a placeholder", current: node, spec: node + `env:"S={{.Task.Slot}}"`, want: true,
 			env: []string{`N={{"{{"}}.Node.ID}}`, "S={{.Task.Slot}}"}, warning: `"N" keeps its braces`},
-		{name: "a repeated request", version: now, current: node + `templates:true`, spec: node, want: true},
-		{name: "an older client removed the last placeholder", version: now, current: `templates:true`, spec: `templates:true`, want: true},
-		{name: "the last placeholder goes", version: now, current: node + `templates:true`, spec: `templates:true`},
+		{name: "a repeated request", current: node + `templates:true`, spec: node, want: true},
+		{name: "an older client removed the last placeholder", current: `templates:true`, spec: `templates:true`, want: true},
+		{name: "the last placeholder goes", current: node + `templates:true`, spec: `templates:true`},
 	} {
-		spec, opt := parse(t, `task{image:"host" `+c.spec+`}`), servicespec.Options{ApplyVersion: c.version}
+		spec, opt := parse(t, `task{image:"host" `+c.spec+`}`), servicespec.Options{}
 		if c.current != "" {
 			opt.Current = parse(t, `task{image:"host" `+c.current+`}`)
 		}
@@ -61,10 +58,6 @@ func TestTemplatesOnlyWhereNeeded(t *testing.T) {
 			t.Errorf("%s: Complete(%s) warns %v, want %q", c.name, c.spec, warnings, c.warning)
 		}
 	}
-	spec := parse(t, `task{image:"host" container{hostname:"{{.Task.ID}}"}}`)
-	if _, _, err := servicespec.Complete(t.Context(), spec, servicespec.Options{ApplyVersion: before}); warden.CodeOf(err) != warden.CodeUnsupported {
-		t.Errorf("Complete(%v) for older managers = %v, want %s", spec, err, warden.CodeUnsupported)
-	}
 }
 
 // A change of a label replaces tasks only if a placeholder of the spec uses the label.
@@ -73,7 +66,7 @@ func TestLabelsForPlaceholders(t *testing.T) {
 	normalized := func(task string, labels map[string]string) *api.TaskSpec {
 		spec := parse(t, `task{`+task+`}`)
 		spec.Labels = labels
-		servicespec.Normalize(spec, warden.ApplyVersion)
+		servicespec.Normalize(spec)
 		return spec.Task
 	}
 	labels := map[string]string{"tier": "gold", "team": "web"}

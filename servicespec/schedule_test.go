@@ -5,7 +5,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"warden"
 	"warden/servicespec"
 )
 
@@ -21,7 +20,7 @@ func TestSchedulesGetTheSpellingOfEveryManager(t *testing.T) {
 		{`cron:"TZ=Asia/Tokyo @daily" time_zone:"UTC"`, ``, `cron:"tz=asia/tokyo @daily" time_zone:"UTC"`, 0},
 	} {
 		const job = `task{image:"host"} schedule{`
-		opt := servicespec.Options{ApplyVersion: warden.ApplyVersion, Current: parse(t, job+c.current+"}")}
+		opt := servicespec.Options{Current: parse(t, job+c.current+"}")}
 		got, warnings, err := servicespec.Complete(t.Context(), parse(t, job+c.typed+"}"), opt)
 		if err != nil || !proto.Equal(got.Schedule, parse(t, job+c.want+"}").Schedule) || len(warnings) != c.warnings {
 			t.Errorf("Complete(%s) = %v, %v, %v, want %s and %d warnings", c.typed, got.GetSchedule(), warnings, err, c.want, c.warnings)

@@ -3,7 +3,6 @@ package servicespec_test
 import (
 	"testing"
 
-	"warden"
 	"warden/api"
 	"warden/servicespec"
 )
@@ -19,7 +18,7 @@ func TestTargetsOnOlderNodes(t *testing.T) {
 	} {
 		task := &api.TaskSpec{Secrets: []*api.SecretReference{{Target: c.secret}}, Configs: []*api.SecretReference{{Target: c.config}},
 			Mounts: []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Target: "/data"}, {Type: api.MountType_MOUNT_TYPE_TMPFS, Target: "/memory"}}}
-		servicespec.Normalize(&api.ServiceSpec{Task: task}, warden.ApplyVersion)
+		servicespec.Normalize(&api.ServiceSpec{Task: task})
 		if got := task.NewSetting(); (got != "") != c.isNew {
 			t.Errorf("NewSetting(a secret at %s and a config at %s) = %q, want a setting: %t", c.secret, c.config, got, c.isNew)
 		}

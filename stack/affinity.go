@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"warden/api"
+	"warden/internal/clients/browse"
 	"warden/internal/clients/specrule"
 )
 
@@ -20,7 +21,7 @@ func (p *planner) warnOfStrangers(ctx context.Context) error {
 			if _, known := exists[name]; !known {
 				// Use a filter: asking for a service that the caller cannot see would be recorded
 				// as an attempt.
-				found, err := records(ctx, p.client,
+				found, err := browse.Records(ctx, p.client,
 					&api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Filters: []*api.Filter{{Key: "name", Values: []string{name}}}})
 				if err != nil {
 					return err

@@ -23,7 +23,7 @@ func Check(ctx context.Context, s *compose.Stack, ofFiles []compose.Problem) []P
 		return Problems(ofFiles)
 	}
 	p := newPlanner(ctx, nil, s, ofFiles, Options{Resolve: ResolveNever})
-	p.now, p.alone = &cluster{version: warden.ApplyVersion}, true
+	p.now, p.alone = &cluster{}, true
 	files := declaredFiles(s)
 	p.parseServices(files)
 	p.planNetworks()
@@ -76,7 +76,7 @@ func (p *planner) checkAlone() {
 		if !s.refusedBefore("") {
 			p.refuseIf(&s.declared.Origin, "", specrule.Check(s.spec, values, time.Now()))
 		}
-		for _, text := range specrule.WriterWarnings(s.spec, nil, p.now.version) {
+		for _, text := range specrule.WriterWarnings(s.spec, nil, warden.ApplyVersion) {
 			p.report(&s.declared.Origin, "", "", text, "")
 		}
 	}

@@ -336,11 +336,6 @@ func TestARangeGivesOnePortThatStays(t *testing.T) {
 	}
 	deploy(`"8000-8002:80"`, "ro", 8000, 8001, 8002)
 
-	old := newWorldAt(t, warden.PortRangesVersion-1)
-	got := problemsOf(old.plan("name: app\nservices:\n  a: {image: registry.test/a, ports: ["+ranged+"], tmpfs: /t:uid=1}\n", Options{}))
-	if !strings.Contains(got, "would ignore the range") || !strings.Contains(got, "would ignore the owner") {
-		t.Errorf("the problems under older managers =\n%s\nwant both settings refused", got)
-	}
 }
 
 func TestARangeLeavesThePortsThatItsStackNames(t *testing.T) {

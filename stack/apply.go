@@ -86,7 +86,7 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 			continue
 		}
 		phases[len(phases)-1] = append(phases[len(phases)-1], job{&s.Change, func() (err error) {
-			s.noteDependants(p.version)
+			s.noteDependants()
 			switch {
 			case s.stored == nil:
 				err = s.made(p.client.CreateService(ctx, &api.CreateServiceRequest{Spec: s.spec, Deploy: p.markOf(s)}))

@@ -1,7 +1,6 @@
 package stack
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -13,7 +12,6 @@ import (
 	"warden/api"
 	"warden/dockerspec"
 	"warden/stack/compose"
-	"warden/taskspec"
 )
 
 // Bounds of one call of CheckPlan. A larger stack is checked in several calls, each of which has
@@ -52,10 +50,6 @@ func (p *planner) check(ctx context.Context) error {
 			r.Steps = append(r.Steps, s.PlanStep)
 		}
 		reply, err := p.client.CheckPlan(ctx, r)
-		if codeOf(err) == warden.CodeUnsupported {
-			p.checkHere()
-			return nil
-		}
 		if err != nil {
 			return err
 		}
@@ -145,12 +139,6 @@ func (p *planner) serviceSteps() (steps []step) {
 			continue
 		}
 		call := &api.PlanStep{Of: &api.PlanStep_CreateService{CreateService: &api.CreateServiceRequest{Spec: s.spec}}}
-		if s.spec.HasRounds() && p.now.version < warden.RoundsVersion { // This has been reported.
-			continue
-		}
-		if p.refuseNewer(s) {
-			continue
-		}
 		if s.stored != nil {
 			if s.stored.Spec.Mode.Word() != s.spec.Mode.Word() { // This has been reported.
 				continue
@@ -199,19 +187,6 @@ func findings(v *api.StepVerdict) []*api.StepFinding {
 		return v.Findings
 	}
 	return []*api.StepFinding{{Code: string(warden.CodeInvalid), Text: "the managers refuse this object, but their answer was too long to include the reason", Hint: "correct the other problems first"}}
-}
-
-// checkHere makes the checks that need no manager, for managers that cannot check a plan.
-func (p *planner) checkHere() {
-	p.report(nil, "", "", "the managers are too old to check a whole stack, so they may still refuse a part of it during the deploy",
-		"upgrade the managers: `wardenctl status` names them")
-	for _, s := range p.services {
-		err := cmp.Or(taskspec.CheckService(s.spec.Orders(), warden.ApplyVersion), taskspec.Check(s.spec.Task.Values(max(1, p.now.version))))
-		if err != nil && !s.refusedBefore("") {
-			p.refuse(&s.declared.Origin, "", err)
-		}
-	}
-	p.checkPorts()
 }
 
 // checkPorts refuses a port that two of the stack's services publish in the same zone.

@@ -1,7 +1,6 @@
 package stack
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -34,7 +33,6 @@ type fileChange struct {
 	prunes     uint64      // the unused version that the rotation removes, or 0
 	prunesMore uint32      // how many further versions it removes
 	wave       int         // the wave whose gate rotates the file, or 0 for the start of the deploy
-	// update is nil if the managers are too old for the call. Only the value can change then.
 	// In a guarded zone, update changes only the labels, and is nil if they stay.
 	update *api.UpdateSecretRequest
 }
@@ -78,11 +76,7 @@ func (p *planner) planFiles(ctx context.Context, declared []*fileChange, compare
 		if !ours || f.found.Err("") != nil {
 			continue
 		}
-		if f.request.Generate != nil && p.now.version < warden.GenerateVersion {
-			p.needsUpgrade(f.origin, "Generate", "older managers cannot generate secrets")
-			continue
-		}
-		if p.now.version < warden.RoundsVersion {
+		if p.opt.Guarded != nil {
 			if f.request.RotateEveryNs != 0 {
 				p.refuseRounds(f.origin, compose.RotateEveryField, "rotate secrets", "rotate_every")
 			}
@@ -194,17 +188,6 @@ func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 		if !f.rotates && !f.catchesUp {
 			update.Data = nil // The value need not travel and be compared again.
 		}
-	case codeOf(err) == warden.CodeUnsupported && f.Kind == api.Kind_KIND_CONFIG:
-		versions, err := p.client.List(ctx, &api.ListRequest{Kind: api.Kind_KIND_CONFIG_VERSION, References: []string{f.ID}})
-		if err != nil {
-			return err
-		}
-		for _, o := range versions.Objects {
-			f.rotates = !bytes.Equal(o.GetConfigVersion().GetData(), f.request.Data)
-		}
-	case codeOf(err) == warden.CodeUnsupported:
-		p.report(f.origin, "", "", "the managers are too old to compare the value of a secret, so secret "+f.Name+" keeps its value",
-			"if the value has changed, run `wardenctl secret rotate "+f.Name+" FILE`")
 	case api.Transient(err):
 		return err
 	default:

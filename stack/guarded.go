@@ -25,13 +25,14 @@ var allKinds = []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_SECRET, api.Kind_
 
 // listed returns the records that the newest lines of a charter describe. The records have no IDs.
 func listed(c *guard.Charter) *cluster {
-	now := &cluster{version: warden.GuardVersion, records: map[key]record{}}
+	now := &cluster{records: map[key]record{}}
 	for _, name := range c.Services() {
 		spec := cmp.Or(c.Orders(name)[0].Spec, &api.ServiceSpec{Name: name})
 		now.add(&api.Object{Of: &api.Object_Service{Service: &api.Service{Spec: spec}}})
 	}
 	for _, n := range c.Networks() {
 		record := &api.Network{Name: n.Name, Labels: n.Labels, Zones: []string{c.Zone()}, Subnet: n.Subnet, Internal: n.Internal, Options: n.Options}
+		record.Mtu, _ = api.ParseMTU(n.Options[api.MTUOption]) // An invalid option has no effect.
 		now.add(&api.Object{Of: &api.Object_Network{Network: record}})
 	}
 	for _, v := range c.Values() { // A later version replaces an earlier one.

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync"
 
-	"warden"
 	"warden/api"
 	"warden/dockerspec"
 	"warden/guard/deploy"
@@ -54,7 +53,6 @@ func (r *resolver) choose(ctx context.Context, t, current *api.TaskSpec, mode Re
 	reply, err := ask.(func() (*api.ResolveImageReply, error))()
 	_, digest, _ := strings.Cut(reply.GetImage(), "@")
 	switch why := reply.GetWarning(); {
-	case codeOf(err) == warden.CodeUnsupported: // An older manager does not have this call.
 	case err != nil:
 		return "", err
 	case why != "" && taskspec.IsPinned(t.Image):

@@ -12,6 +12,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/guard"
+	"warden/internal/clients/browse"
 	"warden/servicespec"
 	"warden/stack/compose"
 )
@@ -28,9 +29,9 @@ import (
 
 // dockerSpecOf returns the spec that the files mean for a service. stored is nil for a new service.
 // An existing service keeps its mode.
-func dockerSpecOf(v *compose.Service, stored *api.ServiceSpec, applyVersion uint32) *swarm.ServiceSpec {
+func dockerSpecOf(v *compose.Service, stored *api.ServiceSpec) *swarm.ServiceSpec {
 	implied := v.MayBeJob && (v.Awaited || stored.IsImpliedJob())
-	if !implied || applyVersion < warden.ModesVersion {
+	if !implied {
 		return &v.Spec
 	}
 	spec := v.Spec
@@ -96,7 +97,7 @@ func (s *serviceChange) nameAndVersion() string { return fmt.Sprintf("%s@%d", s.
 
 // noteDependants lists the changing dependants in the label of a job that is about to
 // run. A dependant that does not fit into the label only makes a repeated deploy run the job again.
-func (s *serviceChange) noteDependants(applyVersion uint32) {
+func (s *serviceChange) noteDependants() {
 	if len(s.precedes) == 0 {
 		return
 	}
@@ -110,7 +111,7 @@ func (s *serviceChange) noteDependants(applyVersion uint32) {
 		}
 	}
 	s.spec.Labels[api.ImpliedJobLabel] = entries
-	servicespec.Normalize(s.spec, applyVersion)
+	servicespec.Normalize(s.spec)
 }
 
 // runAgain gives an existing job new tasks.
@@ -134,7 +135,7 @@ func (p *planner) retryJobs(ctx context.Context) error {
 	if len(idle) == 0 {
 		return nil
 	}
-	tasks, err := records(ctx, p.client, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: slices.Sorted(maps.Keys(idle))})
+	tasks, err := browse.Records(ctx, p.client, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: slices.Sorted(maps.Keys(idle))})
 	if err != nil {
 		return err
 	}

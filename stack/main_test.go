@@ -45,11 +45,9 @@ type world struct {
 	before func(method string, request any) error
 }
 
-func newWorld(t *testing.T) *world { return newWorldAt(t, warden.ApplyVersion) }
-
-func newWorldAt(t *testing.T, applyVersion uint32) *world {
+func newWorld(t *testing.T) *world {
 	w, self, cluster := &world{t: t, dir: t.TempDir()}, warden.NewID(), storetest.Cluster(warden.NewID())
-	cluster.ApplyVersion = applyVersion
+	cluster.ApplyVersion = warden.ApplyVersion
 	keyset, err := secrets.NewKeyset()
 	if err == nil {
 		cluster.Keyset, err = keyset.Bytes()

@@ -30,7 +30,7 @@ func lastDeploy(services []*api.Service) (marked []*api.Service, index uint64) {
 // planMarks chooses the deploy's mark. The actions of all services must be final.
 func (p *planner) planMarks() {
 	changesNothing := !slices.ContainsFunc(p.Changes(), func(c *Change) bool { return c.Action != Keep })
-	if changesNothing || p.now.version < warden.DeployMarksVersion {
+	if changesNothing {
 		return
 	}
 	var stored []*api.Service

@@ -27,7 +27,7 @@ func (p *planner) planNetworks() {
 			p.external(&n.Origin, k)
 			continue
 		}
-		r, found := dockerspec.ParseNetwork(&n.Spec, dockerspec.Options{ApplyVersion: p.now.version})
+		r, found := dockerspec.ParseNetwork(&n.Spec, dockerspec.Options{})
 		p.found(&n.Origin, found)
 		stored, ours := p.claim(&n.Origin, k)
 		if !ours {

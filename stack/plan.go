@@ -52,7 +52,6 @@ type Plan struct {
 	Index uint64
 
 	client   api.ControlClient
-	version  uint32 // the apply version
 	opt      Options
 	removals []*Change
 	networks []*networkChange
@@ -133,7 +132,7 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 		if err := checkSpecs(opt.Guarded); err != nil {
 			return nil, err
 		}
-		opt.Zone, opt.Nodes = opt.Guarded.Charter().Zone(), nil
+		opt.Zone = opt.Guarded.Charter().Zone()
 	}
 	p := newPlanner(ctx, c, s, ofFiles, opt)
 	names := map[api.Kind][]string{}
@@ -182,7 +181,7 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 			return nil, err
 		}
 	}
-	p.Index, p.version = p.now.index, p.now.version
+	p.Index = p.now.index
 	p.planRounds()
 	p.order()
 	if err := p.check(ctx); err != nil {

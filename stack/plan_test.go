@@ -367,27 +367,6 @@ func TestPortsChangeHands(t *testing.T) {
 	}
 }
 
-func TestOlderManagers(t *testing.T) {
-	w := newShop(t)
-	w.before = func(method string, _ any) error {
-		if method == "CheckPlan" || method == "UpdateSecret" || method == "UpdateConfig" {
-			return status.Error(codes.Unimplemented, "unknown method")
-		}
-		return nil
-	}
-	same(t, "the second deploy", w.deploy(shop, Options{}), "")
-	got := problemsOf(w.plan(strings.Replace(shop, `volumes: ["data`, `ports: ["8080:1"]`+"\n"+`    volumes: ["data`, 1), Options{}))
-	for _, want := range []string{"[] the managers are too old to check", "[] the managers are too old to compare", "[in-use] port 8080/tcp is taken"} {
-		if !strings.Contains(got, want) {
-			t.Errorf("the problems are\n%s\nwant %q", got, want)
-		}
-	}
-	w.write("site", "new")
-	same(t, "the deploy of a new config", w.deploy(shop, Options{}), `
-update config app_site; value: changes, and becomes version 2
-update service app_web (new tasks); config app_site: gets version 2`)
-}
-
 func TestAStackLargerThanAMessage(t *testing.T) {
 	w := newWorld(t)
 	file := "x-env: &env\n"

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"warden"
 	"warden/api"
 	"warden/dockerspec"
 	"warden/internal/clients/browse"
@@ -28,7 +27,7 @@ type Summary struct {
 // its own replica.
 func List(ctx context.Context, c api.ControlClient, local bool) ([]*Summary, error) {
 	inStack := []*api.Filter{{Key: "label", Values: []string{dockerspec.StackLabel}}}
-	services, err := records(ctx, c, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Local: local, Filters: inStack})
+	services, err := browse.Records(ctx, c, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Local: local, Filters: inStack})
 	byName := map[string]*Summary{}
 	for _, o := range services {
 		spec := o.GetService().GetSpec()
@@ -50,36 +49,12 @@ func withZone(zones []string, zone string) []string {
 
 // Services returns the whole records of a stack's services.
 func Services(ctx context.Context, c api.ControlClient, name string) ([]*api.Service, error) {
-	objects, err := records(ctx, c, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Whole: true, Filters: []*api.Filter{Filter(name)}})
+	objects, err := browse.Records(ctx, c, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Whole: true, Filters: []*api.Filter{Filter(name)}})
 	services := make([]*api.Service, len(objects))
 	for i, o := range objects {
 		services[i] = o.GetService()
 	}
 	return services, err
-}
-
-// records returns the records that match the request's filters, from managers of any release.
-func records(ctx context.Context, c api.ControlClient, r *api.BrowseRequest) ([]*api.Object, error) {
-	objects, whole, err := browse.Records(ctx, c, r)
-	if err != nil || whole || !r.Whole {
-		return objects, err
-	}
-	// An older manager has sent only parts of the services.
-	var jobs []func() error
-	for i, o := range objects {
-		jobs = append(jobs, func() error {
-			reply, err := c.List(ctx, &api.ListRequest{Kind: r.Kind, References: []string{o.GetService().GetId()}})
-			if objects[i] = nil; len(reply.GetObjects()) == 1 {
-				objects[i] = reply.Objects[0]
-			}
-			if codeOf(err) == warden.CodeNotFound {
-				return nil
-			}
-			return err
-		})
-	}
-	err = cmp.Or(together(jobs)...)
-	return slices.DeleteFunc(objects, func(o *api.Object) bool { return o == nil }), err
 }
 
 // key identifies an object by its name.
@@ -103,8 +78,7 @@ func (r record) file() *api.Secret { return cmp.Or(r.object.GetSecret(), r.objec
 
 // cluster is the part of the state that concerns one stack.
 type cluster struct {
-	version uint32 // the apply version
-	index   uint64 // of a state that is no newer than the records
+	index uint64 // of a state that is no newer than the records
 	// records holds the stack's objects, and those with the names that were asked for. Only the
 	// stack's own services are whole.
 	records map[key]record
@@ -117,13 +91,7 @@ func read(ctx context.Context, c api.ControlClient, stack string, names map[api.
 		return nil, err
 	}
 	now := &cluster{index: reply.Index, records: map[key]record{}}
-	for _, o := range reply.Objects {
-		now.version = o.GetCluster().GetApplyVersion()
-	}
-	kinds := []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_SECRET}
-	if now.version >= warden.ContainersVersion {
-		kinds = append(kinds, api.Kind_KIND_CONFIG)
-	}
+	kinds := []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG}
 	var requests []*api.BrowseRequest
 	for _, kind := range kinds {
 		if len(names[kind]) > 0 {
@@ -133,16 +101,13 @@ func read(ctx context.Context, c api.ControlClient, stack string, names map[api.
 	}
 	found := make([][]*api.Object, len(requests)+1)
 	jobs := []func() error{func() error {
-		if now.version < warden.NetworksVersion {
-			return nil
-		}
 		reply, err := c.List(ctx, &api.ListRequest{Kind: api.Kind_KIND_NETWORK})
 		found[len(requests)] = reply.GetObjects()
 		return err
 	}}
 	for i, r := range requests {
 		jobs = append(jobs, func() (err error) {
-			found[i], err = records(ctx, c, r)
+			found[i], err = browse.Records(ctx, c, r)
 			return err
 		})
 	}

@@ -3,8 +3,6 @@ package stack
 import (
 	"strings"
 	"testing"
-
-	"warden"
 )
 
 func reloading(keys string) string {
@@ -38,17 +36,5 @@ func TestReloadKeys(t *testing.T) {
 		{"identity_files: {on_change: signal, signal: HUP}", keeps},
 	} {
 		same(t, "deploying "+step[0], w.deploy(reloading(step[0]), Options{}), step[1])
-	}
-}
-
-func TestOlderManagersGetNoReloadKeys(t *testing.T) {
-	w := newWorldAt(t, warden.ReloadVersion-1)
-	for keys, want := range map[string]string{
-		"identity: true, reload_command: reload": "x-warden.reload_command [unsupported] older managers would ignore the reload command",
-		"identity_files: {on_change: restart}":   "[unsupported] older managers would ignore on_change of the identity",
-	} {
-		if got := problemsOf(w.plan(reloading(keys), Options{})); !strings.Contains(got, want) {
-			t.Errorf("the problems of {%s} = %q, want %q", keys, got, want)
-		}
 	}
 }

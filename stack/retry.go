@@ -17,7 +17,7 @@ func (p *Plan) retries(ctx context.Context, changes []*Change) (jobs []job) {
 			continue
 		}
 		jobs = append(jobs, job{do: func() error {
-			// If the call fails, as it does with older managers, the tasks only wait longer.
+			// If the call fails, the tasks only wait longer.
 			_, _ = p.client.UpdateService(ctx, &api.UpdateServiceRequest{Reference: s.ID, RetryTasks: true})
 			return nil
 		}})

@@ -10,6 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/internal/clients/browse"
 )
 
 // refuseOtherZone refuses each existing service that is not in the zone of --zone, unless its file
@@ -67,7 +68,7 @@ func (p *planner) neverRan(ctx context.Context) bool {
 			keeps[s.Spec.Task.Zone] = true
 		}
 	}
-	tasks, err := records(ctx, p.client, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: slices.Sorted(maps.Keys(services))})
+	tasks, err := browse.Records(ctx, p.client, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: slices.Sorted(maps.Keys(services))})
 	if err != nil || len(tasks) == 0 {
 		return false
 	}
@@ -81,7 +82,7 @@ func (p *planner) neverRan(ctx context.Context) bool {
 			return false
 		}
 	}
-	volumes, err := records(ctx, p.client, &api.BrowseRequest{Kind: api.Kind_KIND_VOLUME})
+	volumes, err := browse.Records(ctx, p.client, &api.BrowseRequest{Kind: api.Kind_KIND_VOLUME})
 	return err == nil && !slices.ContainsFunc(volumes, func(o *api.Object) bool { return keeps[o.GetVolume().GetZone()] })
 }
 

@@ -63,7 +63,7 @@ func NewRollback(ctx context.Context, c api.ControlClient, services []*api.Servi
 		var tasks []*api.Object
 		if !isJob(s.Spec) && s.Spec.Task.Restart != api.RestartCondition_RESTART_ANY {
 			var err error
-			if tasks, _, err = browse.Records(ctx, c, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{s.Id}}); err != nil {
+			if tasks, err = browse.Records(ctx, c, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{s.Id}}); err != nil {
 				return nil, err
 			}
 		}

@@ -25,10 +25,10 @@ type makerChange struct {
 	awaits []*serviceChange // the makers whose first values this service needs
 }
 
-// checkRounds refuses a job with rounds in a guarded zone or in an older cluster.
+// checkRounds refuses a job with rounds in a guarded zone.
 func (p *planner) checkRounds(v *compose.Service, spec *api.ServiceSpec) {
 	switch {
-	case !spec.HasRounds() || p.now.version >= warden.RoundsVersion:
+	case !spec.HasRounds() || p.opt.Guarded == nil:
 	case spec.Task.Makes != nil:
 		p.refuseRounds(&v.Origin, compose.MakesField, "let jobs make secrets", "makes")
 	default:
@@ -36,12 +36,8 @@ func (p *planner) checkRounds(v *compose.Service, spec *api.ServiceSpec) {
 	}
 }
 
-// refuseRounds reports a key that a guarded zone or an older cluster cannot have.
+// refuseRounds reports a key that a guarded zone cannot have.
 func (p *planner) refuseRounds(at *compose.Origin, field, action, key string) {
-	if p.opt.Guarded == nil {
-		p.needsUpgrade(at, field, "older managers cannot "+action)
-		return
-	}
 	p.report(at, field, warden.CodeWrongZone, fmt.Sprintf("zone %s is guarded, so managers cannot %s there", p.opt.Zone, action),
 		"leave out "+key+"; let a signer's CI system run `wardenctl secret rotate` or `wardenctl service update --force` on a schedule")
 }

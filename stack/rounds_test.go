@@ -191,7 +191,7 @@ type signedZone struct{ charter *guard.Charter }
 func (z signedZone) Charter() *guard.Charter        { return z.charter }
 func (signedZone) Value(guard.Hash) ([]byte, error) { return nil, errors.New("the zone has no values") }
 
-func TestAnOlderClusterAndAGuardedZoneRefuseRounds(t *testing.T) {
+func TestAGuardedZoneRefusesRounds(t *testing.T) {
 	const file = `services:
   app: {image: registry.test/app, secrets: [made, key]}
   maker: {image: registry.test/job, x-warden: {makes: [made]}}
@@ -199,10 +199,6 @@ func TestAnOlderClusterAndAGuardedZoneRefuseRounds(t *testing.T) {
 secrets:
   made:
   key: {x-warden: {generate: true, rotate_every: 30d}}`
-	same(t, "the problems in an older cluster", problemsOf(newWorldAt(t, warden.RoundsVersion-1).plan(file, Options{})), `
-3 services.maker.x-warden.makes [unsupported] older managers cannot let jobs make secrets
-4 services.nightly.x-warden.schedule [unsupported] older managers cannot start jobs on a schedule
-7 secrets.key.x-warden.rotate_every [unsupported] older managers cannot rotate secrets`)
 	edit := deploy.New(signedZone{guardtest.New(t, "pci").Charter}, "")
 	same(t, "the problems in a guarded zone", problemsOf(newWorld(t).plan(file, Options{Guarded: edit})), `
 3 services.maker.x-warden.makes [wrong-zone] zone pci is guarded, so managers cannot let jobs make secrets there

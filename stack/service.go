@@ -47,10 +47,6 @@ func (p *planner) parseServices(files []*fileChange) {
 	for _, name := range p.now.owned(p.stack.Name, api.Kind_KIND_SERVICE) {
 		zones = withZone(zones, p.now.records[key{api.Kind_KIND_SERVICE, name}].object.GetService().GetSpec().GetTask().GetZone())
 	}
-	version := p.now.version
-	if p.opt.Guarded != nil { // Only the second pass knows the managers' version; see refuseNewer.
-		version = warden.ApplyVersion
-	}
 	for _, v := range p.stack.Services {
 		stored, ours := p.claim(&v.Origin, key{api.Kind_KIND_SERVICE, v.Spec.Name})
 		s := &serviceChange{Change: Change{Kind: api.Kind_KIND_SERVICE, Name: v.Spec.Name}, declared: v}
@@ -58,8 +54,8 @@ func (p *planner) parseServices(files []*fileChange) {
 			s.ID, s.stored = stored.id, stored.object.GetService()
 		}
 		zone, placed := p.zoneOf(s, zones)
-		asked := dockerSpecOf(v, s.stored.GetSpec(), version)
-		spec, found := dockerspec.ParseService(asked, s.stored.GetSpec(), dockerspec.Options{Zone: zone, ApplyVersion: version})
+		asked := dockerSpecOf(v, s.stored.GetSpec())
+		spec, found := dockerspec.ParseService(asked, s.stored.GetSpec(), dockerspec.Options{Zone: zone})
 		s.found = withHostHint(found, v)
 		p.found(&v.Origin, found)
 		if !ours || !placed || spec.GetTask() == nil {
@@ -74,10 +70,10 @@ func (p *planner) parseServices(files []*fileChange) {
 				r.Version = 0
 			}
 		}
-		// In a guarded zone, only the file can ask for early peers. Older nodes refuse an order
-		// that has them, and the version that the managers report must not change what is signed.
+		// In a guarded zone, only the file can ask for early peers, because a default would change
+		// what is signed. See servicespec.Options.Guarded.
 		if s.stored == nil && p.opt.Guarded == nil {
-			spec.EarlyPeers = p.now.version >= warden.EarlyPeersVersion
+			spec.EarlyPeers = true
 		}
 		v.Extend(spec)
 		p.warnOfPins(v, spec)
@@ -163,7 +159,7 @@ func (p *planner) completeServices(ctx context.Context) error {
 			case warning != "":
 				p.report(at, imageField, "", warning, "")
 			}
-			complete := servicespec.Options{ApplyVersion: p.now.version, Current: s.stored.GetSpec(), Nodes: nodes}
+			complete := servicespec.Options{Guarded: p.opt.Guarded != nil, Current: s.stored.GetSpec(), Nodes: nodes}
 			spec, warnings, err := servicespec.Complete(ctx, s.spec, complete)
 			if err != nil {
 				p.refuse(at, "", err)
@@ -181,7 +177,7 @@ func (p *planner) completeServices(ctx context.Context) error {
 				r.Templated = p.now.records[k].file().GetTemplateDriver() != "" || templates[k]
 			}
 			p.bind(spec.Task)
-			servicespec.Normalize(spec, p.now.version)
+			servicespec.Normalize(spec)
 			s.spec = spec
 			p.compareService(s)
 			return nil

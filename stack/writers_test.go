@@ -3,8 +3,6 @@ package stack
 import (
 	"strings"
 	"testing"
-
-	"warden"
 )
 
 func writing(deploy, keys string) string {
@@ -36,13 +34,4 @@ func TestKeysAboutWriters(t *testing.T) {
 	} {
 		same(t, "deploying "+step[0], w.deploy(writing("", step[0]), Options{}), step[1])
 	}
-}
-
-func TestOlderManagersGetNoKeysAboutWriters(t *testing.T) {
-	w := newWorldAt(t, warden.ExclusiveVersion-1)
-	const want = "x-warden.exclusive [invalid] older managers would ignore"
-	if got := problemsOf(w.plan(writing("", "exclusive: true"), Options{})); !strings.Contains(got, want) {
-		t.Errorf("the problems of an exclusive service = %q, want %q", got, want)
-	}
-	same(t, "the warnings that nobody could follow", problemsOf(w.plan(writing("replicas: 2", ""), Options{})), "")
 }

@@ -48,6 +48,7 @@ func newAuditManager(t *testing.T) *auditManager {
 	}
 	server := grpc.NewServer()
 	api.RegisterControlServer(server, m)
+	api.RegisterLocalServer(server, ordinaryHost{})
 	go server.Serve(listener) // ends with Stop
 	t.Cleanup(server.Stop)
 	return m
@@ -81,7 +82,7 @@ func (m *auditManager) add(n int, action string) {
 func (m *auditManager) List(context.Context, *api.ListRequest) (*api.ListReply, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return &api.ListReply{Objects: []*api.Object{{Of: &api.Object_Cluster{Cluster: &api.Cluster{Id: "c1", ApplyVersion: warden.AuditVersion, AuditKeys: m.keys}}}}}, nil
+	return &api.ListReply{Objects: []*api.Object{{Of: &api.Object_Cluster{Cluster: &api.Cluster{Id: "c1", ApplyVersion: warden.ApplyVersion, AuditKeys: m.keys}}}}}, nil
 }
 
 func (m *auditManager) WhoAmI(context.Context, *api.WhoAmIRequest) (*api.WhoAmIReply, error) {

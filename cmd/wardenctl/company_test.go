@@ -4,13 +4,11 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
-	"warden"
 	"warden/api"
 	"warden/store"
 	"warden/store/storetest"
@@ -136,24 +134,6 @@ func TestWarningsOfAnInstallation(t *testing.T) {
 		}
 	}))
 	s.says(0, companyStatus, "", "02 +retired .* stolen", `Odd\\x1b`, "!\x1b")
-}
-
-func TestACompanyCANeedsUpgradedManagers(t *testing.T) {
-	s := companySite{newSite(t), companytest.New(t, time.Now())}
-	certs := pemText(s.sign("--dns example.org", 1))
-	const refusal = "when all managers are upgraded"
-	// A manager that ignores the field answers like this.
-	s.lie.Store(new(func(reply any) {
-		if r, isChange := reply.(*api.ChangeReply); isChange {
-			r.Notes = nil
-		}
-	}))
-	s.says(1, companyInstall, certs, refusal)
-	s.lie.Store(nil)
-	s.serveAt(warden.CompanyCAVersion-1, filepath.Join(t.TempDir(), "s"))
-	for _, words := range []string{"", "csr --dns example.org", "install -", "crl", "revoked 01", "rm"} {
-		s.says(1, "identity company "+words, certs, refusal)
-	}
 }
 
 func TestTheClustersFileComparesTheCompanyCA(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
+	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/ui"
@@ -114,13 +115,6 @@ func (withNodes) Usage(_ *api.UsageRequest, stream grpc.ServerStreamingServer[ap
 	return nil
 }
 
-// withoutBrowse is a manager of a release that cannot filter lists.
-type withoutBrowse struct{ api.ControlServer }
-
-func (withoutBrowse) Browse(r *api.BrowseRequest, stream grpc.ServerStreamingServer[api.BrowseReply]) error {
-	return api.UnimplementedControlServer{}.Browse(r, stream)
-}
-
 // twoZones returns a manager whose zones default and hidden have an object of each kind, and the
 // API that root gets from it.
 func twoZones(t *testing.T) (*audittest.Manager, api.ControlServer) {
@@ -174,10 +168,6 @@ func TestZoneSelectsTheEntriesOfEveryList(t *testing.T) {
 		}
 	}
 	everyZonedList(check)
-	wardenctl = against(t, withoutBrowse{admin}, ordinaryHost{})
-	for _, noun := range []string{"node", "service", "task", "secret"} {
-		check(noun + " ls")
-	}
 }
 
 func TestAMistypedZoneDoesNotLookEmpty(t *testing.T) {
@@ -205,7 +195,7 @@ func TestAMistypedZoneDoesNotLookEmpty(t *testing.T) {
 type guardedHost struct{ ordinaryHost }
 
 func (guardedHost) Info(context.Context, *api.InfoRequest) (*api.InfoReply, error) {
-	return &api.InfoReply{Guard: &api.HostGuard{Zone: "pci"}}, nil
+	return &api.InfoReply{ApplyVersion: warden.ApplyVersion, Guard: &api.HostGuard{Zone: "pci"}}, nil
 }
 
 func TestCommandsPrintWhatTheFormatAsks(t *testing.T) {

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"warden/api"
 	"warden/cmd/wardenctl/internal/clitest"
@@ -47,17 +45,20 @@ func (f *fake) RotateConfig(_ context.Context, r *api.RotateSecretRequest) (*api
 	return &api.RotateSecretReply{Id: c.Id, Version: c.CurrentVersion}, nil
 }
 
-// Browse lists configs; of all else the fake is a manager that does not know the call.
+// Browse lists configs and volumes itself, and all else through List.
 func (f *fake) Browse(r *api.BrowseRequest, stream grpc.ServerStreamingServer[api.BrowseReply]) error {
+	if r.Kind != api.Kind_KIND_CONFIG && r.Kind != api.Kind_KIND_VOLUME {
+		reply, err := clitest.Browse(r, func(r *api.ListRequest) (*api.ListReply, error) { return f.List(stream.Context(), r) })
+		if err != nil {
+			return err
+		}
+		return stream.Send(reply)
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	reply := &api.BrowseReply{Index: 9}
-	switch r.GetKind() {
-	case api.Kind_KIND_CONFIG:
-	case api.Kind_KIND_VOLUME:
+	if r.Kind == api.Kind_KIND_VOLUME {
 		reply.Lines = f.volumeLines(r)
-	default:
-		return status.Error(codes.Unimplemented, "")
 	}
 	for _, o := range f.objects {
 		if o.GetConfig() != nil {

@@ -44,14 +44,13 @@ type fake struct {
 	uses     []*api.SecretUse
 	rotates  []string // what RotateSecret got, as "name value"
 	races    int      // updates that somebody else is faster than
-	released bool     // an update that met a conflict leaves its request ID unusable
-	spent    string   // that ID
 	host     string   // where served serves it
 	drops    int      // how many answers of CreateZone are lost before the call has an effect
 	requests []string // the request IDs of CreateZone
 
-	electing  bool // the next call of IdentityStatus finds no leader
-	overtaken bool // somebody else unlocks the manager just before the call Unlock
+	version   uint32 // the daemon's apply version
+	electing  bool   // the next call of IdentityStatus finds no leader
+	overtaken bool   // somebody else unlocks the manager just before the call Unlock
 }
 
 func (f *fake) serve(socket string) (stop func(), err error) {
@@ -71,6 +70,7 @@ func (f *fake) serve(socket string) (stop func(), err error) {
 func newFakeManager(created time.Time) *fake {
 	ns := created.UnixNano()
 	f := &fake{
+		version: warden.ApplyVersion,
 		info: &api.InfoReply{State: "running", ClusterId: "cluster00000000000000000", NodeId: "m1aaaaaaaaaaaaaaaaaaaaaaa",
 			Role: api.Role_ROLE_MANAGER, Zone: "default",
 			Hostname: "m1", Version: "1.0.0", StateDir: "/var/lib/warden", Executor: "process", Address: "192.0.2.1:2377",
@@ -86,15 +86,15 @@ func newFakeManager(created time.Time) *fake {
 	f.add(&api.Object{Of: &api.Object_Node{Node: &api.Node{Id: "m1aaaaaaaaaaaaaaaaaaaaaaa", Meta: clitest.Meta(ns), Hostname: "m1",
 		Role: api.Role_ROLE_MANAGER, DesiredRole: api.Role_ROLE_MANAGER,
 		Zone: "default", Availability: api.Availability_AVAILABILITY_DRAIN, Address: "192.0.2.1:2377",
-		Description: &api.NodeDescription{Version: "1.0.0"}}}})
+		Description: &api.NodeDescription{Version: "1.0.0", ApplyVersion: warden.ApplyVersion}}}})
 	f.add(&api.Object{Of: &api.Object_Node{Node: &api.Node{Id: "w1bbbbbbbbbbbbbbbbbbbbbbb", Meta: clitest.Meta(ns), Hostname: "w1",
 		Role: api.Role_ROLE_WORKER, DesiredRole: api.Role_ROLE_WORKER,
 		Zone: "pci", Availability: api.Availability_AVAILABILITY_ACTIVE, Ip: "192.0.2.2", Labels: map[string]string{"disk": "ssd"},
-		Description: &api.NodeDescription{Version: "1.0.0"}}}})
+		Description: &api.NodeDescription{Version: "1.0.0", ApplyVersion: warden.ApplyVersion}}}})
 	f.status.Nodes = f.states
 	f.add(&api.Object{Of: &api.Object_Cluster{Cluster: &api.Cluster{Id: "cluster00000000000000000", Meta: clitest.Meta(ns),
 		RootCert: []byte("DER of the root"), IssuingGeneration: 1,
-		LockGeneration: 1, DekGeneration: 1, ApplyVersion: warden.ContainersVersion}}})
+		LockGeneration: 1, DekGeneration: 1, ApplyVersion: warden.ApplyVersion}}})
 	f.add(&api.Object{Of: &api.Object_Zone{Zone: &api.Zone{Id: "z1ccccccccccccccccccccccc", Meta: clitest.Meta(ns), Name: "default"}}})
 	return f
 }
@@ -321,13 +321,7 @@ func (f *fake) UpdateService(ctx context.Context, r *api.UpdateServiceRequest) (
 		s.Meta.Version++
 		f.objects[i] = &api.Object{Of: &api.Object_Service{Service: s}}
 	}
-	md, _ := metadata.FromIncomingContext(ctx)
-	id := strings.Join(md.Get(api.RequestIDKey), " ")
-	if f.released && id == f.spent {
-		return nil, api.Error(warden.Errorf(warden.CodeNotFound, "updating service "+r.GetReference(), "no such object"))
-	}
 	if s.GetMeta().GetVersion() != r.GetVersion() {
-		f.spent = id
 		return nil, api.Error(warden.Hint(warden.Errorf(warden.CodeConflict, "updating service "+r.GetReference(), "it was changed meanwhile"),
 			"read it again"))
 	}
@@ -579,8 +573,11 @@ func (f *fake) Status(context.Context, *api.StatusRequest) (*api.StatusReply, er
 	return f.status, nil
 }
 
-func (f *fake) Logs(_ *api.ControlLogsRequest, stream grpc.ServerStreamingServer[api.LogChunk]) error {
+func (f *fake) Logs(r *api.ControlLogsRequest, stream grpc.ServerStreamingServer[api.LogChunk]) error {
 	for _, chunk := range f.chunks {
+		if chunk.TimeNs < r.SinceNs {
+			continue
+		}
 		if err := stream.Send(chunk); err != nil {
 			return err
 		}
@@ -678,6 +675,6 @@ var fakeInbox, _ = courier.NewInbox()
 
 func (f *fake) Info(context.Context, *api.InfoRequest) (*api.InfoReply, error) {
 	info := api.Clone(f.info)
-	info.UnlockInbox = fakeInbox.Public()
+	info.UnlockInbox, info.ApplyVersion = fakeInbox.Public(), f.version
 	return info, nil
 }

@@ -40,7 +40,7 @@ func (leads) AwaitManagers(context.Context, uint64) []string { return nil }
 
 // real serves a real manager's Control over a store with the objects, and returns the sockets of
 // one that knows Browse and of one that does not, as released managers.
-func real(t testing.TB, objects []*api.Object) (now, old string) {
+func real(t testing.TB, objects []*api.Object) (host string) {
 	t.Helper()
 	clusterID, self := warden.NewID(), warden.NewID()
 	keyset, err := secrets.NewKeyset()
@@ -57,21 +57,17 @@ func real(t testing.TB, objects []*api.Object) (now, old string) {
 	}
 	server := control.New(control.Config{NodeID: self, ClusterID: clusterID, Store: storetest.Open(t, clusterID, self, objects...), Cluster: leads{}, Logger: slog.New(slog.DiscardHandler)})
 	caller := &api.Actor{Kind: "uid", Name: "0", Via: self}
-	serve := func(name string, desc grpc.ServiceDesc) string {
-		socket := filepath.Join(t.TempDir(), name)
-		l, err := net.Listen("unix", socket)
-		if err != nil {
-			t.Fatal(err)
-		}
-		s := grpc.NewServer(grpc.MaxSendMsgSize(warden.MessageMax))
-		s.RegisterService(&desc, server.As(caller))
-		go s.Serve(l) // ends with Stop
-		t.Cleanup(s.Stop)
-		return "unix://" + socket
+	socket := filepath.Join(t.TempDir(), "s")
+	l, err := net.Listen("unix", socket)
+	if err != nil {
+		t.Fatal(err)
 	}
-	released := api.Control_ServiceDesc
-	released.Streams = nil
-	return serve("now", api.Control_ServiceDesc), serve("old", released)
+	s := grpc.NewServer(grpc.MaxSendMsgSize(warden.MessageMax))
+	api.RegisterControlServer(s, server.As(caller))
+	api.RegisterLocalServer(s, ordinaryHost{})
+	go s.Serve(l) // ends with Stop
+	t.Cleanup(s.Stop)
+	return "unix://" + socket
 }
 
 // counted counts lines, and remembers when the first came.
@@ -145,7 +141,7 @@ func crowd(tasks, others int) []*api.Object {
 func TestFullSize(t *testing.T) {
 	// the manager is a node, and web a service
 	const tasks, others = warden.ReplicasMax, warden.NodesMax - 1
-	now, _ := real(t, crowd(tasks, others))
+	now := real(t, crowd(tasks, others))
 	for _, c := range []struct {
 		args  string
 		lines int
@@ -186,7 +182,7 @@ func TestFullSize(t *testing.T) {
 func BenchmarkList(b *testing.B) {
 	for _, size := range []int{1_000, 10_000, 100_000} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
-			now, _ := real(b, crowd(size, min(size, warden.NodesMax-1)))
+			now := real(b, crowd(size, min(size, warden.NodesMax-1)))
 			for _, args := range []string{"service ps web", "service ls", "node ls", "secret ls"} {
 				b.Run(strings.ReplaceAll(strings.TrimSuffix(args, " web"), " ", "-"), func(b *testing.B) { benchmarkList(b, now, args) })
 			}
@@ -214,24 +210,4 @@ func benchmarkList(b *testing.B, host, args string) {
 	var w weighed
 	show(&w)
 	b.ReportMetric(float64(w.most-w.first)/(1<<20), "MiB-held")
-}
-
-// Lists look the same if they come from a manager of an earlier release.
-func TestOldManagersList(t *testing.T) {
-	now, old := real(t, crowd(30, 4))
-	for _, args := range []string{
-		"service ps web", "service ps --no-trunc --format json web service-00001", "service ps -q --filter node=node-00001 web", "service ps --filter desired-state=shutdown web",
-		"service ls", "service ls --filter name=service --format json", "node ls", "node ls --filter role=worker --format json", "node ps node-00002 node-00001",
-		"secret ls", "secret ls --format json --filter name=secret-00002", "service inspect web", "secret inspect secret-00001 secret-00002", "node inspect node-00001",
-		"service ps nothing", "service ls --format {{.Nothing}}", "node ls --filter nothing=1", "zone ls", "swarm token ls", "service ls --local",
-	} {
-		show := func(host string) string {
-			var out bytes.Buffer
-			exit := run(t.Context(), append([]string{"--host", host}, strings.Fields(args)...), strings.NewReader(""), &out, io.Writer(&out))
-			return fmt.Sprintf("%s\nexit code %d", out.String(), exit)
-		}
-		if a, b := show(now), show(old); a != b {
-			t.Errorf("wardenctl %s: got\n%s\nfrom a released manager\n%s", args, a, b)
-		}
-	}
 }

@@ -13,7 +13,6 @@ import (
 
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/agent"
-	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
@@ -212,23 +211,6 @@ func TestSignedStatusIgnoresATheftBeforeTheZoneWasGuarded(t *testing.T) {
 	k.stolen(false)
 	k.output("zone guard --replace pci")
 	k.stolen(false)
-}
-
-// Before the upgrade, a new chain does not record the age of its key.
-func TestSignedStatusKeepsAStolenKeyDuringTheUpgrade(t *testing.T) {
-	k := newDesk(t)
-	k.serveAt(warden.GuardVersion, filepath.Join(t.TempDir(), "s"))
-	k.upload()
-	k.signs("network create --zone pci back", "")
-	k.removeNode(false)
-	k.newZoneKey("")
-	k.removeNode(true)
-	k.output("zone guard --replace pci")
-	k.stolen(true)
-	head := k.store.View().Zone("pci").Guard
-	if want := (&api.ZoneGuard{Length: head.Length, Pin: head.Pin}); !proto.Equal(head, want) {
-		t.Errorf("the head of the chain = %v, want only the fields that older managers keep", head)
-	}
 }
 
 func TestSignedChartersStayOffOtherClusters(t *testing.T) {

@@ -45,7 +45,7 @@ func TestServicePsSaysWhyIPv6Fails(t *testing.T) {
 		}
 		objects = append(objects, store.Wrap(s), store.Wrap(x))
 	}
-	host, _ := real(t, objects)
+	host := real(t, objects)
 	for _, c := range cases {
 		var out strings.Builder
 		exit := run(t.Context(), []string{"--host", host, "service", "ps", c.name}, strings.NewReader(""), &out, &out)

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
+	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/store"
@@ -150,7 +151,7 @@ var namingNothing = map[string]string{
 type ordinaryHost struct{ api.UnimplementedLocalServer }
 
 func (ordinaryHost) Info(context.Context, *api.InfoRequest) (*api.InfoReply, error) {
-	return &api.InfoReply{}, nil
+	return &api.InfoReply{ApplyVersion: warden.ApplyVersion}, nil
 }
 
 // asDana makes the commands of the test call the manager as its operator, from an empty folder. It

@@ -19,7 +19,7 @@ import (
 // another change.
 func TestSameRequestIDChangesOnce(t *testing.T) {
 	db := storetest.Secret("db")
-	host, _ := real(t, []*api.Object{store.Wrap(db), store.Wrap(storetest.SecretVersion(db, 1)), store.Wrap(storetest.Service("old", warden.DefaultZone))})
+	host := real(t, []*api.Object{store.Wrap(db), store.Wrap(storetest.SecretVersion(db, 1)), store.Wrap(storetest.Service("old", warden.DefaultZone))})
 	value := filepath.Join(t.TempDir(), "value")
 	if err := os.WriteFile(value, []byte("v"), 0o600); err != nil {
 		t.Fatal(err)

@@ -77,12 +77,14 @@ func startDaemon(ts *testscript.TestScript, neg bool, args []string) {
 	f := newFakeManager(time.Now().Add(-5 * time.Minute))
 	switch args[0] {
 	case "manager":
-	case "newest-rules":
-		f.cluster().ApplyVersion = warden.ApplyVersion
-	case "released-rules": // an upgrade from the last release is under way
-		f.cluster().ApplyVersion = warden.GuardVersion
-	case "old-rules": // an upgrade is under way
-		f.cluster().ApplyVersion = warden.NetworksVersion - 1
+	case "last-release":
+		f.version, f.cluster().ApplyVersion = warden.OldestVersion, warden.OldestVersion
+	case "older":
+		f.version = warden.OldestVersion - 1
+	case "older-locked":
+		f.version, f.info.State = warden.OldestVersion-1, "locked"
+	case "older-worker":
+		f.objects[1].GetNode().Description.ApplyVersion = warden.OldestVersion - 1
 	case "waits":
 		f.states[1].Liveness, f.states[1].WaitsAt = api.Liveness_LIVENESS_DOWN, "192.0.2.2"
 	case "waiting": // is a worker itself

@@ -20,7 +20,7 @@ type recordingHost struct {
 }
 
 func (recordingHost) Info(context.Context, *api.InfoRequest) (*api.InfoReply, error) {
-	return &api.InfoReply{NodeId: "n", ApplyVersion: warden.SealVersion, Guard: &api.HostGuard{Zone: "pci"}}, nil
+	return &api.InfoReply{NodeId: "n", ApplyVersion: warden.ApplyVersion, Guard: &api.HostGuard{Zone: "pci"}}, nil
 }
 
 func (h recordingHost) Join(_ context.Context, r *api.LocalJoinRequest) (*api.LocalJoinReply, error) {

@@ -77,12 +77,8 @@ func (k *desk) check(err error) {
 func (k *desk) write(name, content string) { k.check(os.WriteFile(name, []byte(content), 0o600)) }
 
 func (k *desk) serve(socket string, more ...*api.Object) {
-	k.serveAt(warden.ApplyVersion, socket, more...)
-}
-
-func (k *desk) serveAt(applyVersion uint32, socket string, more ...*api.Object) {
 	self, cluster := warden.NewID(), storetest.Cluster(warden.NewID())
-	cluster.ApplyVersion = applyVersion
+	cluster.ApplyVersion = warden.ApplyVersion
 	keyset, err := secrets.NewKeyset()
 	k.check(err)
 	cluster.Keyset, err = keyset.Bytes()
@@ -121,6 +117,7 @@ func (k *desk) listen(socket string, actor *api.Actor) {
 		return handle(srv, deskStream{s, k})
 	}))
 	api.RegisterControlServer(server, k.server.As(actor))
+	api.RegisterLocalServer(server, ordinaryHost{})
 	l, err := net.Listen("unix", socket)
 	k.check(err)
 	go server.Serve(l) // ends with Stop

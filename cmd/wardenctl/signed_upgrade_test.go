@@ -5,34 +5,25 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store"
+	"warden/store/storetest"
 )
 
-// An older manager would accept the order, and take the bound folder for a local volume.
-func TestSignedSettingWaitsForTheUpgrade(t *testing.T) {
-	const create = "service create --detach --zone pci --name www " +
-		"--mount source=www,target=/www,volume-opt=type=none,volume-opt=o=bind,volume-opt=device=/srv host sleep 5"
+// An older node might not read the charter beyond a new task policy, so none is signed.
+func TestSignedRulesWaitForOlderNodes(t *testing.T) {
 	k := newDesk(t)
-	k.signs("zone update --bind-mount-add /srv pci", "")
-	k.falsify(func(o *api.Object) {
-		if c := o.GetCluster(); c != nil {
-			c.ApplyVersion = warden.NetworkSharesVersion - 1
+	const forbid, allow = "zone update --secret-env forbid pci", "zone update --ipv6 allow pci"
+	node := storetest.Node("w1", storetest.Token(api.Role_ROLE_WORKER))
+	node.Zone, node.Description.ApplyVersion = "pci", warden.OldestVersion-1
+	k.lie.Store(new(func(reply any) {
+		if list, ok := reply.(*api.ListReply); ok && len(list.Objects) > 0 && list.Objects[0].GetNode() != nil {
+			list.Objects = append(list.Objects, store.Wrap(node))
 		}
-	})
-	k.refuses(create, "--mount with volume-opt becomes available when all managers are upgraded")
+	}))
+	k.refuses(forbid, "node w1 may be too old")
+	k.refuses(allow, "node w1 may be too old")
+	k.signs("zone update --host-network forbid pci", "") // Every release reads this rule.
 	k.lie.Store(nil)
-	k.signs(create, "")
-}
-
-// An older manager would give the grant for good.
-func TestGrantsThatEndWaitForTheUpgrade(t *testing.T) {
-	k := newDesk(t)
-	k.falsify(func(o *api.Object) {
-		if c := o.GetCluster(); c != nil {
-			c.ApplyVersion = warden.GrantsVersion - 1
-		}
-	})
-	k.refuses("operator update alice --grant-add admin --for 1h", "--for becomes available")
-	k.refuses("operator invite alice --role admin --for 1h", "--for becomes available")
-	k.refuses("operator create alice --role admin --for 1h", "--for becomes available")
-	k.refuses("operator update alice --grant-add observer:pci", "the role observer becomes available")
+	k.signs(forbid, "secret_env_forbidden")
+	k.signs(allow, "ipv6_allowed: true")
 }

@@ -231,16 +231,3 @@ func TestSignedStackRollback(t *testing.T) {
 	r.signs("service update -d shop_db -- 9", "")
 	r.refuses(rollBackShop, "has changed shop_db since the last deploy")
 }
-
-func TestStackRollbackNeedsNewManagers(t *testing.T) {
-	r := shopReleases{newShopDesk(t)}
-	r.serveAt(warden.DeployMarksVersion-1, t.TempDir()+"/s")
-	r.write("web:1", "db:1")
-	r.passes(deployShop, "created service")
-	r.write("web:1")
-	r.passes(deployShop+" --prune", "removed service")
-	r.refuses(rollBackShop, "upgrade")
-	if mark := r.store.View().ServiceByName("shop_web").Deploy; mark != nil {
-		t.Errorf("older managers have stored the mark %v", mark)
-	}
-}

@@ -53,6 +53,7 @@ func serveManager(t *testing.T) string {
 	logger, server, socket := slog.New(slog.DiscardHandler), grpc.NewServer(), filepath.Join(t.TempDir(), "s")
 	calls := control.New(control.Config{NodeID: self, ClusterID: cluster.Id, Store: st, Cluster: noSessions{}, Logger: logger})
 	api.RegisterControlServer(server, calls.As(&api.Actor{Kind: "uid", Name: "0", Via: self}))
+	api.RegisterLocalServer(server, ordinaryHost{})
 	l, err := net.Listen("unix", socket)
 	if err != nil {
 		t.Fatal(err)

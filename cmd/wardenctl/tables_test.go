@@ -17,7 +17,6 @@ import (
 	"warden/cmd/wardenctl/internal/tasks"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/cmd/wardenctl/internal/zones"
-	"warden/internal/clients/browse"
 )
 
 // TestTables shows each list as users see it.
@@ -33,31 +32,31 @@ func TestTables(t *testing.T) {
 			}
 		}
 	}
-	show("node ls", nodes.NodeListing((*cli.Lines)(browse.Nodes(hosts, states, nil)), hosts[1].Id, false),
+	show("node ls", nodes.NodeListing((*cli.Lines)(clitest.NodeLines(hosts, states, nil)), hosts[1].Id, false),
 		"table {{.Hostname}}\\t{{.Role}}\\t{{.Self}}",
 		"{{.Hostname}}", "json")
-	show("service ps", tasks.TaskListing((*cli.Lines)(browse.Tasks(clitest.Tasks(), hosts, nil, none, nil)), &cli.ListFlags{}, clitest.Now))
-	show("service ps --format", tasks.TaskListing((*cli.Lines)(browse.Tasks(clitest.Tasks(), hosts, nil, none, nil)),
+	show("service ps", tasks.TaskListing((*cli.Lines)(clitest.TaskLines(clitest.Tasks(), hosts, nil, none, nil)), &cli.ListFlags{}, clitest.Now))
+	show("service ps --format", tasks.TaskListing((*cli.Lines)(clitest.TaskLines(clitest.Tasks(), hosts, nil, none, nil)),
 		&cli.ListFlags{Format: "x", NoTrunc: true}, clitest.Now), "{{.ID}} {{.Name}} {{.UpToDate}}")
 	specs := []*api.Service{
 		{Id: "svc", Meta: clitest.Meta(clitest.Before(time.Hour)), Spec: &api.ServiceSpec{Name: "web", Replicas: 2,
 			Labels: map[string]string{"b": "2", "a": "1"}, Task: &api.TaskSpec{Image: "host", Zone: "pci"}}},
 		{Id: strings.Repeat("s", 25), Spec: &api.ServiceSpec{Name: "api", Task: &api.TaskSpec{Image: "host", Zone: "default"}}},
 	}
-	show("service ls", services.ServiceListing((*cli.Lines)(browse.Services(specs, clitest.Tasks(), none, nil)), &cli.ListFlags{}, clitest.Now),
+	show("service ls", services.ServiceListing((*cli.Lines)(clitest.ServiceLines(specs, clitest.Tasks(), none, nil)), &cli.ListFlags{}, clitest.Now),
 		"table {{.Name}}\t{{.Labels}}\t{{.CreatedAt}}\t{{.UpToDate}}")
 	rolling := []*api.Service{api.Clone(specs[0]), specs[1]}
 	rolling[0].Spec.Task.Image = "new"
 	halfway := clitest.Tasks()
 	halfway[2].Spec = rolling[0].Spec.Task
 	show("service ls while a service is updated",
-		services.ServiceListing((*cli.Lines)(browse.Services(rolling, halfway, none, nil)), &cli.ListFlags{}, clitest.Now))
+		services.ServiceListing((*cli.Lines)(clitest.ServiceLines(rolling, halfway, none, nil)), &cli.ListFlags{}, clitest.Now))
 	rolling[0].UpdateStatus = &api.UpdateStatus{State: api.UpdateState_UPDATE_PAUSED}
 	show("service ls while an update is paused",
-		services.ServiceListing((*cli.Lines)(browse.Services(rolling, halfway, none, nil)), &cli.ListFlags{}, clitest.Now))
+		services.ServiceListing((*cli.Lines)(clitest.ServiceLines(rolling, halfway, none, nil)), &cli.ListFlags{}, clitest.Now))
 	show("service ps while a service is updated",
-		tasks.TaskListing((*cli.Lines)(browse.Tasks(halfway, hosts, rolling, none, nil)), &cli.ListFlags{}, clitest.Now))
-	show("secret ls", secrets.SecretListing(api.Kind_KIND_SECRET, (*cli.Lines)(browse.Secrets([]*api.Secret{
+		tasks.TaskListing((*cli.Lines)(clitest.TaskLines(halfway, hosts, rolling, none, nil)), &cli.ListFlags{}, clitest.Now))
+	show("secret ls", secrets.SecretListing(api.Kind_KIND_SECRET, (*cli.Lines)(clitest.SecretLines([]*api.Secret{
 		{Id: strings.Repeat("q", 25), Meta: clitest.Meta(clitest.Before(48 * time.Hour)), Name: "zz", Zones: []string{"pci", "default"},
 			CurrentVersion: 3},
 		{Id: strings.Repeat("r", 25), Meta: clitest.Meta(clitest.Before(5 * time.Second)), Name: "db", CurrentVersion: 1,

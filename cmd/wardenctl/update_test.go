@@ -47,11 +47,7 @@ func TestUpdateIsMadeAgainAfterAConflict(t *testing.T) {
 	if exit, out, errs := ctl(nil, "service", "inspect", "--format", "{{join .Spec.TaskTemplate.ContainerSpec.Env \" \"}} {{.Version.Number}}", "web"); out != "A=B 6\n" {
 		t.Errorf("inspect = %d %q %s", exit, out, errs)
 	}
-	f.races, f.released = 1, true
-	if exit, _, errs := ctl(nil, "service", "update", "--env-add", "A=D", "web"); exit != ui.ExitDone {
-		t.Errorf("update after a conflict on a released manager = %d %s", exit, errs)
-	}
-	f.races, f.released = updateTries, false
+	f.races = updateTries
 	if exit, _, errs := ctl(nil, "service", "update", "--env-add", "A=C", "web"); exit != ui.ExitFailed || !strings.Contains(errs, "[conflict]") {
 		t.Errorf("update with endless conflicts = %d %s", exit, errs)
 	}

@@ -28,7 +28,9 @@ func versionCommand(c *cli.Run) *cobra.Command {
 			client := dockerview.Object{{"Version", version}, {"GoVersion", runtime.Version()}, {"Os", runtime.GOOS},
 				{"Arch", runtime.GOARCH}, {"Release", releases.Number}}
 			var server dockerview.Object
+			d.AnyRelease = true
 			info, err := d.Info(ctx)
+			d.AnyRelease = false // The renewal of a context's key may follow.
 			if err == nil {
 				server = dockerview.Object{{"Version", info.GetVersion()}, {"Executor", info.GetExecutor()},
 					{"Release", releases.Of(info.GetApplyVersion())}}

@@ -5,32 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"warden"
 	"warden/api"
-	"warden/store"
-	"warden/store/storetest"
 )
-
-// An older node or manager could not read the charter beyond the entry, so nothing is signed.
-func TestSignedIPv6WaitsForNodesAndManagers(t *testing.T) {
-	k := newDesk(t)
-	const allow = "zone update --ipv6 allow pci"
-	node := storetest.Node("w1", storetest.Token(api.Role_ROLE_WORKER))
-	node.Zone, node.Description.ApplyVersion = "pci", warden.IPv6Version-1
-	k.lie.Store(new(func(reply any) {
-		if list, ok := reply.(*api.ListReply); ok && len(list.Objects) > 0 && list.Objects[0].GetNode() != nil {
-			list.Objects = append(list.Objects, store.Wrap(node))
-		}
-	}))
-	k.refuses(allow, "node w1 is too old")
-	k.lie.Store(nil)
-
-	k.serveAt(warden.IPv6Version-1, filepath.Join(t.TempDir(), "old"))
-	k.refuses(allow, "--ipv6")
-	k.serve(filepath.Join(t.TempDir(), "new"))
-	k.upload()
-	k.signs(allow, "ipv6_allowed: true")
-}
 
 func TestSignedNetworksWithIPv6(t *testing.T) {
 	k := newDesk(t)

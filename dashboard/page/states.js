@@ -9,6 +9,7 @@ const state = (tone, text) => ({ tone, text });
 export function nodeState(node) {
   if (node.lock === 'locked') return state('bad', 'Locked');
   if (node.state === 'down') return state('bad', 'Down');
+  if (node.state === 'waiting') return state('warn', 'Waits for upgrade');
   if (node.state !== 'ready') return state('warn', capital(node.state));
   if (node.availability === 'drain') return state('idle', 'Drained');
   if (node.availability === 'pause') return state('idle', 'Paused');

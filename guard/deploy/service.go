@@ -46,7 +46,7 @@ func (e *Edit) SetService(spec *api.ServiceSpec) error {
 			r.Templated = added.Line.Templated
 		}
 	}
-	servicespec.Normalize(spec, warden.GuardVersion)
+	servicespec.Normalize(spec)
 	if listed := e.charter.Orders(spec.Name); len(listed) > 0 {
 		scaled := guard.Unbound(spec)
 		scaled.Replicas = listed[0].Spec.GetReplicas()

@@ -15,7 +15,7 @@ import (
 func specOf(t *testing.T, file string, current *api.ServiceSpec) *api.ServiceSpec {
 	t.Helper()
 	service := mustLoad(t, fromText(file)).Services[0]
-	spec, findings := dockerspec.ParseService(&service.Spec, current, dockerspec.Options{ApplyVersion: warden.ApplyVersion})
+	spec, findings := dockerspec.ParseService(&service.Spec, current, dockerspec.Options{})
 	must(t, findings.Err("parsing the service"))
 	service.Extend(spec)
 	return spec

@@ -9,7 +9,6 @@ import (
 
 	"github.com/rogpeppe/go-internal/txtar"
 
-	"warden"
 	"warden/dockerspec"
 )
 
@@ -105,7 +104,7 @@ A=1
 		}
 	}
 	service := mustLoad(t, opt).Services[0]
-	_, findings := dockerspec.ParseService(&service.Spec, nil, dockerspec.Options{ApplyVersion: warden.ApplyVersion})
+	_, findings := dockerspec.ParseService(&service.Spec, nil, dockerspec.Options{})
 	for _, f := range findings {
 		at, key := service.Locate(f.Field)
 		if _, marked := want[at]; !marked {

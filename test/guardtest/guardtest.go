@@ -92,7 +92,7 @@ func (z *Zone) Rules(change func(*api.CharterRules)) {
 func (z *Zone) Spec(name string, command ...string) *api.ServiceSpec {
 	spec := &api.ServiceSpec{Name: name, Replicas: 1, Task: &api.TaskSpec{Image: warden.HostImage, Command: command, Zone: z.Charter.Zone(),
 		Network: &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_HOST}}}
-	servicespec.Normalize(spec, warden.ApplyVersion)
+	servicespec.Normalize(spec)
 	return spec
 }
 

@@ -34,7 +34,7 @@ export function nodeView({ id }) {
           ['Labels', several(labels, tag, { most: Infinity })],
           ['ID', h('code', id)],
         ])),
-        panel(node.state === 'ready' ? 'Secrets of its tasks' : 'Secrets that it may still have',
+        panel(['ready', 'waiting'].includes(node.state) ? 'Secrets of its tasks' : 'Secrets that it may still have',
           h('div.padded', several(secretsOn(id), secretLink, { most: 30, to: href('theft', id) })),
           onward(href('theft', id), 'If it were stolen')))),
   };

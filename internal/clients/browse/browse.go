@@ -1,5 +1,4 @@
-// Package browse reads filtered lists from managers of any release. For a manager that lacks the
-// call Browse, it builds the same lines from the call List.
+// Package browse reads filtered lists from managers.
 package browse
 
 import (
@@ -12,7 +11,6 @@ import (
 
 	"google.golang.org/grpc/status"
 
-	"warden"
 	"warden/api"
 )
 
@@ -23,43 +21,28 @@ type List struct {
 	Addressed bool // some task of the first piece has an address
 	Warnings  []string
 	Pieces    iter.Seq2[[]*api.Line, error]
-	whole     bool
 }
 
-// Open requests a list and returns once the first piece has arrived. patience bounds the wait for
-// each piece, unless it is 0.
-func Open(ctx context.Context, c api.ControlClient, r *api.BrowseRequest, patience time.Duration) (*List, error) {
-	found, err := receive(ctx, c, r, patience)
-	if unsupported(err) && len(status.Convert(err).Details()) == 0 {
-		return emulate(ctx, c, r, false)
-	}
-	return found, err
-}
-
-// Records returns only the records of a list, unsorted. whole is false if the manager has left out
-// parts of them.
-func Records(ctx context.Context, c api.ControlClient, r *api.BrowseRequest) (objects []*api.Object, whole bool, err error) {
-	found, err := receive(ctx, c, r, 0)
-	if unsupported(err) {
-		found, err = emulate(ctx, c, r, true)
-	}
+// Records returns only the records of a list.
+func Records(ctx context.Context, c api.ControlClient, r *api.BrowseRequest) (objects []*api.Object, err error) {
+	found, err := Open(ctx, c, r, 0)
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
 	for piece, err := range found.Pieces {
 		if err != nil {
-			return nil, false, err
+			return nil, err
 		}
 		for _, line := range piece {
 			objects = append(objects, line.GetObject())
 		}
 	}
-	return objects, found.whole, nil
+	return objects, nil
 }
 
-func unsupported(err error) bool { return warden.CodeOf(api.FromError(err)) == warden.CodeUnsupported }
-
-func receive(ctx context.Context, c api.ControlClient, r *api.BrowseRequest, patience time.Duration) (*List, error) {
+// Open requests a list and returns once the first piece has arrived. patience bounds the wait for
+// each piece, unless it is 0.
+func Open(ctx context.Context, c api.ControlClient, r *api.BrowseRequest, patience time.Duration) (*List, error) {
 	wait, cancel := context.WithCancelCause(ctx)
 	stream, err := c.Browse(wait, r)
 	next := func() (*api.BrowseReply, error) {
@@ -80,8 +63,7 @@ func receive(ctx context.Context, c api.ControlClient, r *api.BrowseRequest, pat
 		cancel(err)
 		return nil, err
 	}
-	found := &List{Outdated: first.GetOutdated(), Addressed: addressed(first.GetLines()), Warnings: first.GetWarnings(),
-		whole: first.GetWhole()}
+	found := &List{Outdated: first.GetOutdated(), Addressed: addressed(first.GetLines()), Warnings: first.GetWarnings()}
 	found.Pieces = func(yield func([]*api.Line, error) bool) {
 		defer cancel(nil)
 		for reply := first; yield(reply.GetLines(), nil); {
@@ -99,4 +81,24 @@ func receive(ctx context.Context, c api.ControlClient, r *api.BrowseRequest, pat
 // addressed reports whether any task in the piece has an address.
 func addressed(piece []*api.Line) bool {
 	return slices.ContainsFunc(piece, func(l *api.Line) bool { return l.GetObject().GetTask().GetAddress() != "" })
+}
+
+// Pick takes the records of one kind out of a reply.
+func Pick[T any](reply *api.ListReply, get func(*api.Object) *T) []*T {
+	var out []*T
+	for _, o := range reply.GetObjects() {
+		if v := get(o); v != nil {
+			out = append(out, v)
+		}
+	}
+	return out
+}
+
+// StatesByID indexes the states by the IDs of their nodes.
+func StatesByID(states []*api.NodeState) map[string]*api.NodeState {
+	byID := make(map[string]*api.NodeState, len(states))
+	for _, st := range states {
+		byID[st.GetNodeId()] = st
+	}
+	return byID
 }

@@ -1,8 +1,6 @@
 package access
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -11,9 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"warden"
 	"warden/api"
-	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/policy"
 )
@@ -54,17 +50,6 @@ func (f *roleFlags) add(flags *pflag.FlagSet, help string) {
 	})
 	flags.StringSliceVar(&f.zones, "zone", nil, "`ZONE` in which the role applies (repeatable)")
 	opt.Var(flags, &f.period, "for", "duration", "end the new grants after this time, such as 4h", opt.ParseDuration)
-}
-
-// needs refuses --for in a cluster whose managers would give the grants for good, and a role that
-// they do not know. added has the grants from other flags.
-func (f *roleFlags) needs(ctx context.Context, d *cli.Daemon, added ...*api.Grant) error {
-	err := cmp.Or(needsOperators(ctx, d), d.NeedsIf(ctx, f.period != 0, warden.GrantsVersion, "--for"))
-	for _, g := range append(added, &api.Grant{Role: f.role}) {
-		role, _ := policy.RoleNamed(g.GetRole())
-		err = cmp.Or(err, d.NeedsIf(ctx, role.Since >= warden.GrantsVersion, role.Since, "the role "+role.Name))
-	}
-	return err
 }
 
 // grants returns the grant that the flags describe, or nil if there is no --role.

@@ -11,8 +11,6 @@ import (
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"warden"
 	"warden/api"
@@ -154,9 +152,7 @@ func WhoamiCommand(c *cli.Run) *cobra.Command {
 		Args:    opt.Takes(0, 0),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			me, err := d.Control.WhoAmI(ctx, &api.WhoAmIRequest{})
-			if status.Code(err) == codes.Unimplemented && d.IsManager(ctx) {
-				return cli.NotUpgraded("whoami")
-			} else if err != nil {
+			if err != nil {
 				return err
 			}
 			key, used := me.GetKey(), cmp.Or(d.Context, remote.Default)

@@ -29,10 +29,6 @@ func OIDCCommand(c *cli.Run) *cobra.Command {
 		oidcAddCommand(c), oidcListCommand(c), oidcUpdateCommand(c), oidcRemoveCommand(c))
 }
 
-func needsOIDC(ctx context.Context, d *cli.Daemon) error {
-	return d.Needs(ctx, warden.OIDCVersion, "OIDC")
-}
-
 func oidcAddCommand(c *cli.Run) *cobra.Command {
 	var (
 		issuer  = &api.OIDCIssuer{}
@@ -75,12 +71,6 @@ command when the keys change. Repeating it with the same name and URL replaces a
 			return settings.Normalize(issuer)
 		},
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			if err := needsOIDC(ctx, d); err != nil {
-				return err
-			}
-			if err := d.NeedsAll(ctx, settings.Issuer.Needs(issuer)); err != nil {
-				return err
-			}
 			if err := c.Outcome(d.Control.AddIssuer(ctx, &api.AddIssuerRequest{Issuer: issuer})); err != nil {
 				return err
 			}
@@ -179,11 +169,6 @@ func oidcRemoveCommand(c *cli.Run) *cobra.Command {
 		Example:           "  wardenctl oidc rm corp",
 		Args:              opt.Takes(1, -1),
 		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			if err := needsOIDC(ctx, d); err != nil {
-				return err
-			}
-			return remove(ctx, d, args)
-		}),
+		RunE:              c.With(remove),
 	}
 }

@@ -5,7 +5,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
@@ -43,9 +42,6 @@ func oidcUpdateCommand(c *cli.Run) *cobra.Command {
 			return nil
 		},
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			if err := d.Needs(ctx, warden.MailProofVersion, "--email-proof"); err != nil {
-				return err
-			}
 			cluster, _, err := issuers(ctx, d, false)
 			if err != nil {
 				return err

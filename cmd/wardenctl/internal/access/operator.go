@@ -1,7 +1,6 @@
 package access
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -73,9 +72,6 @@ An operator's key renews itself. With --static, the key never changes, so "warde
 				return err
 			}
 			return c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-				if err := role.needs(ctx, d); err != nil {
-					return err
-				}
 				reply, err := d.Control.InviteOperator(ctx,
 					&api.InviteOperatorRequest{Name: args[0], Grants: grants, TtlNs: int64(ttl), StaticNs: int64(static), ForNs: int64(role.period)})
 				if err != nil {
@@ -128,12 +124,6 @@ func operatorCreateCommand(c *cli.Run) *cobra.Command {
 				return err
 			}
 			return c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-				if err := cmp.Or(d.Needs(ctx, warden.DockerTLSVersion, "`wardenctl operator create`"), role.needs(ctx, d)); err != nil {
-					return err
-				}
-				if err := d.NeedsAll(ctx, settings.Operator.Needs(request)); err != nil {
-					return err
-				}
 				request.Name, request.Grants, request.ForNs = args[0], grants, int64(role.period)
 				if err := c.Outcome(d.Control.CreateOperator(ctx, request)); err != nil {
 					return err
@@ -161,11 +151,6 @@ func shellWords(addresses []string) (words []string) {
 		}
 	}
 	return words
-}
-
-// needsOperators refuses a command about operators in a cluster whose managers may not know them.
-func needsOperators(ctx context.Context, d *cli.Daemon) error {
-	return d.Needs(ctx, warden.OperatorsVersion, "`wardenctl operator`")
 }
 
 func operatorUpdateCommand(c *cli.Run) *cobra.Command {
@@ -206,12 +191,6 @@ connections that use the key.
 				return opt.Usage(cmd, "nothing to change: give --role, --grant-add, --grant-rm, --key-rm, --oidc-add, --oidc-rm, --subject-add or --subject-rm")
 			}
 			return c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-				if err := role.needs(ctx, d, request.Add...); err != nil {
-					return err
-				}
-				if err := d.NeedsAll(ctx, settings.Operator.UpdateNeeds(request)); err != nil {
-					return err
-				}
 				request.Reference, request.ForNs = args[0], int64(role.period)
 				reply, err := d.Control.UpdateOperator(ctx, request)
 				if err != nil {
@@ -241,11 +220,6 @@ running and keep getting secrets. "wardenctl audit ls --operator NAME" shows all
 		Example:           "  wardenctl operator rm alice",
 		Args:              opt.Takes(1, -1),
 		ValidArgsFunction: c.Names(api.Kind_KIND_OPERATOR),
-		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			if err := needsOperators(ctx, d); err != nil {
-				return err
-			}
-			return remove(ctx, d, args)
-		}),
+		RunE:              c.With(remove),
 	}
 }

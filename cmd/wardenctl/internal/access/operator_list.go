@@ -42,11 +42,6 @@ func operatorListCommand(c *cli.Run) *cobra.Command {
 // operators returns the operators that the references name, or all. It also returns the invitations
 // that can still be used, by the ID of their operator.
 func operators(ctx context.Context, d *cli.Daemon, local bool, references ...string) ([]*api.Operator, map[string][]*api.Token, error) {
-	if !local {
-		if err := needsOperators(ctx, d); err != nil {
-			return nil, nil, err
-		}
-	}
 	operators, err := cli.Listed(ctx, d, api.Kind_KIND_OPERATOR, local, (*api.Object).GetOperator, references...)
 	if err != nil {
 		return nil, nil, err

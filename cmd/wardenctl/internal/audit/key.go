@@ -31,10 +31,7 @@ so use a replaced key only for an export that this manager could not write to.`,
 				return err
 			}
 			keys := cluster.GetAuditKeys()
-			switch {
-			case cluster.GetApplyVersion() < warden.AuditVersion:
-				return cli.NotUpgraded("the audit log")
-			case len(keys) == 0:
+			if len(keys) == 0 {
 				// An operator who is limited to zones gets the record without them.
 				return warden.Hint(warden.Errorf(warden.CodeDenied, "reading the audit key", "the grant auditor is missing"),
 					"ask an auditor or an admin to send you the key")

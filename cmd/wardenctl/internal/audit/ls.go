@@ -150,8 +150,6 @@ func searchAudit(ctx context.Context, d *cli.Daemon, r *api.SearchAuditRequest) 
 		case errors.Is(err, io.EOF):
 		case context.Cause(wait) == context.DeadlineExceeded:
 			yield(nil, status.FromContextError(context.DeadlineExceeded).Err())
-		case cli.UnknownCall(err):
-			yield(nil, cmp.Or(d.Needs(ctx, warden.AuditVersion, "the audit log"), cli.NotUpgraded("the audit log")))
 		default:
 			yield(nil, err)
 		}

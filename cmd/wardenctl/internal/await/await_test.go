@@ -8,12 +8,11 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/clitest"
 	"warden/convergence"
 )
 
@@ -52,8 +51,8 @@ func (m laggingManager) List(_ context.Context, r *api.ListRequest, _ ...grpc.Ca
 	return &api.ListReply{Objects: []*api.Object{{Of: &api.Object_Service{Service: s}}}}, nil
 }
 
-func (laggingManager) Browse(context.Context, *api.BrowseRequest, ...grpc.CallOption) (api.Control_BrowseClient, error) {
-	return nil, status.Error(codes.Unimplemented, "")
+func (m laggingManager) Browse(ctx context.Context, r *api.BrowseRequest, _ ...grpc.CallOption) (api.Control_BrowseClient, error) {
+	return clitest.BrowseClient(ctx, m, r)
 }
 
 func TestAPauseHasItsWholeHintOnALaggingManager(t *testing.T) {

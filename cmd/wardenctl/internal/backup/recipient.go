@@ -29,8 +29,6 @@ func backupSettings(ctx context.Context, d *cli.Daemon, local bool) (*api.Cluste
 		return nil, err
 	case len(found) == 0:
 		return nil, (*api.Cluster)(nil).CheckBackupReady()
-	case found[0].GetApplyVersion() < warden.BackupVersion:
-		return nil, cli.NotUpgraded("backup")
 	case found[0].GetIssuingGeneration() == 0:
 		// An operator who is limited to zones gets a short record.
 		return nil, warden.Errorf(warden.CodeDenied, "reading the backup recipients", "only auditors and admins may see them")

@@ -67,9 +67,6 @@ func warnOfMissingTop(c *cli.Run, now *api.Cluster) {
 	if now.GetRootPlace() != api.RootPlace_ROOT_PLACE_ORGANISATION {
 		how = "put all CAs up to the top into the file of `wardenctl swarm ca --rotate --ca-cert`"
 	}
-	if now.GetApplyVersion() < warden.OutsidersVersion {
-		how = "upgrade all managers, then " + how
-	}
 	c.Warn("%q is an intermediate CA, and the cluster does not know the CAs above it. "+
 		"OpenSSL accepts it as a root only with -partial_chain. To have the whole chain checked and printed, %s",
 		warden.Clip(path[len(path)-1].Subject.String()), how)

@@ -17,19 +17,10 @@ import (
 
 // This file has the commands that change the company CA. The managers write their reports.
 
-// companyFeature names the feature in the error for a cluster with older managers.
-const companyFeature = "a company CA"
-
 // changeCompany sends a change of the company CA, prints its warnings, and returns its notes.
 func changeCompany(ctx context.Context, c *cli.Run, d *cli.Daemon, change *api.CompanyChange) (notes []string, err error) {
-	if err := d.Needs(ctx, warden.CompanyCAVersion, companyFeature); err != nil {
-		return nil, err
-	}
 	// All changes use one method, and a job may give "csr" and "install" the same --request-id.
 	reply, err := d.Control.UpdateCluster(cli.ByContent(ctx), &api.UpdateClusterRequest{CompanyCa: change})
-	if err == nil && len(reply.GetNotes()) == 0 { // The manager has ignored the field.
-		return nil, cli.NotUpgraded(companyFeature)
-	}
 	return reply.GetNotes(), c.Outcome(reply, err)
 }
 
@@ -173,7 +164,7 @@ The CA stays listed until it expires or "wardenctl identity company revoked" nam
 		Example: "  wardenctl identity company rm",
 		Args:    opt.Takes(0, 0),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			st, err := companyStatus(ctx, d)
+			st, err := identityStatus(ctx, d)
 			if err != nil {
 				return err
 			}

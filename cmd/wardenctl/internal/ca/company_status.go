@@ -39,7 +39,7 @@ its zone and the CA allow. SVIDs and their bundle do not change.
 
 The command names only the services of your zones. Auditors and admins also see the request, and whether a key is exposed.`
 	cmd.RunE = c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-		st, err := companyStatus(ctx, d)
+		st, err := identityStatus(ctx, d)
 		if err != nil {
 			return err
 		}
@@ -66,7 +66,7 @@ may have, and that of a CA which waits for the end of an overlap. Fetch it after
 		Example: "  wardenctl identity company crl > company.crl",
 		Args:    opt.Takes(0, 0),
 		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			st, err := companyStatus(ctx, d)
+			st, err := identityStatus(ctx, d)
 			if err != nil {
 				return err
 			}
@@ -84,14 +84,6 @@ may have, and that of a CA which waits for the end of an overlap. Fetch it after
 			return c.Printf("%s", lists)
 		}),
 	}
-}
-
-// companyStatus is like identityStatus, but needs managers that know the company CA.
-func companyStatus(ctx context.Context, d *cli.Daemon) (*api.IdentityStatusReply, error) {
-	if err := d.Needs(ctx, warden.CompanyCAVersion, companyFeature); err != nil {
-		return nil, err
-	}
-	return d.Control.IdentityStatus(ctx, &api.IdentityStatusRequest{})
 }
 
 func writeCompanyStatus(out io.Writer, st *api.IdentityStatusReply, now time.Time) error {

@@ -55,9 +55,6 @@ renews only that list. "wardenctl swarm ca --status" shows when it ends, and "wa
 				return opt.Usage(cmd, "--passphrase-file needs --root-in")
 			}
 			return c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-				if err := d.Needs(ctx, warden.ServingVersion, "revocation lists"); err != nil {
-					return err
-				}
 				if key != nil {
 					if err := renewRootList(ctx, d, key, rootIn); err != nil {
 						return err

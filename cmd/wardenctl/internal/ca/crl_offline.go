@@ -41,9 +41,6 @@ func signRootList(now *api.Cluster, key crypto.Signer, replacing bool) ([]byte, 
 // renewRootList signs the list of an offline root with the key from the file at path, and gives the
 // list to the cluster.
 func renewRootList(ctx context.Context, d *cli.Daemon, key crypto.Signer, path string) error {
-	if err := d.Needs(ctx, warden.OutsidersVersion, "the revocation list of an offline root"); err != nil {
-		return err
-	}
 	now, err := d.Cluster(ctx)
 	if err != nil {
 		return err
@@ -72,8 +69,6 @@ func noteRootList(c *cli.Run, now *api.Cluster, signed bool) {
 	switch trouble := now.RootCRLTrouble(time.Now()); {
 	case trouble != "":
 		c.Warn("%s", trouble)
-	case signed && len(now.GetRootCrl()) == 0:
-		c.Warn("older managers cannot store the revocation list of the root CA: when all managers are upgraded, %s", api.HowToSignRootCRL)
 	case signed:
 		noteListEnd(c, now.GetRootCrl())
 	}

@@ -168,19 +168,13 @@ func (k *KeyFiles) withNewRoot(clusterID string, use func(root []byte, key crypt
 
 // Init creates a cluster, and keeps its root key in the place that the flags choose.
 func (k *KeyFiles) Init(ctx context.Context, d *cli.Daemon, r *api.InitRequest) (reply *api.InitReply, err error) {
-	keepsList := false
-	if r.RootKms = k.kms; k.RootOut+k.kms != "" {
-		info, err := d.Info(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if err := cli.Knows(info, warden.RootsVersion, "root keys outside the replicated state"); err != nil {
-			return nil, err
-		}
-		keepsList = info.GetApplyVersion() >= warden.OutsidersVersion
-	}
+	r.RootKms = k.kms
 	if k.RootOut == "" {
 		return d.Local.Init(ctx, r)
+	}
+	// No key file is written for a daemon that cannot be used.
+	if _, err := d.Info(ctx); err != nil {
+		return nil, err
 	}
 	id := warden.NewID()
 	err = k.withNewRoot(id, func(root []byte, rootKey crypto.Signer) error {
@@ -199,7 +193,7 @@ func (k *KeyFiles) Init(ctx context.Context, d *cli.Daemon, r *api.InitRequest) 
 		reply, err = d.Local.Init(ctx, r)
 		return err
 	})
-	if err == nil && keepsList {
+	if err == nil {
 		noteListEnd(k.C, r.RootCrl)
 	}
 	return reply, err

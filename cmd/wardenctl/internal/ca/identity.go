@@ -28,12 +28,8 @@ func IdentityCommand(c *cli.Run) *cobra.Command {
 		identityRestartCommand(c), identityVouchCommand(c), companyCommand(c))
 }
 
-// identityStatus returns the state of the workload CA. Errors: CodeUnsupported until all managers
-// are upgraded.
+// identityStatus returns the state of the workload CA.
 func identityStatus(ctx context.Context, d *cli.Daemon) (*api.IdentityStatusReply, error) {
-	if err := d.Needs(ctx, warden.IdentityVersion, "identity"); err != nil {
-		return nil, err
-	}
 	return d.Control.IdentityStatus(ctx, &api.IdentityStatusRequest{})
 }
 

@@ -40,7 +40,7 @@ until the new tasks run. Ctrl-C ends only the wait.`,
 		if !cmd.Flags().Changed("timeout") && !detach { // A rolling restart has no upper bound.
 			ctx, d.Patience = cmd.Context(), c.Timeout
 		}
-		st, err := exposure(ctx, d)
+		st, err := identityStatus(ctx, d)
 		if err != nil {
 			return err
 		}
@@ -84,21 +84,13 @@ Your word does not cover a later theft. "wardenctl identity restart SERVICE" tak
 		Args:              opt.Takes(1, -1),
 		ValidArgsFunction: c.Names(api.Kind_KIND_SERVICE),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, names []string) error {
-			st, err := exposure(ctx, d)
+			st, err := identityStatus(ctx, d)
 			if err == nil {
 				_, err = sendAnswer(ctx, c, d, names, &api.AnswerExposure{VouchedBefore: st.GetCa().GetExposedBefore()})
 			}
 			return err
 		}),
 	}
-}
-
-// exposure is like identityStatus, but needs managers that know which tasks are exposed.
-func exposure(ctx context.Context, d *cli.Daemon) (*api.IdentityStatusReply, error) {
-	if err := d.Needs(ctx, warden.ReloadVersion, "the list of tasks that may trust a stolen CA"); err != nil {
-		return nil, err
-	}
-	return identityStatus(ctx, d)
 }
 
 // listedServices returns the exposed services that the caller can restart, and warns of the others.

@@ -48,9 +48,6 @@ before its expiry. Only admins may issue certificates, and the audit log records
 			return err
 		},
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			if err := d.Needs(ctx, warden.IdentityVersion, "identity"); err != nil {
-				return err
-			}
 			reply, err := d.Control.IssueIdentity(ctx, &api.IssueIdentityRequest{Name: args[0], Csr: csr.Raw, TtlNs: int64(ttl), DnsNames: dns})
 			if err != nil {
 				return err

@@ -28,9 +28,6 @@ node. A task with --identity always has the present files in ` + warden.Identity
 		Example: "  wardenctl identity publish /var/www/id.example.org",
 		Args:    opt.Takes(1, 1),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			if err := d.Needs(ctx, warden.AudiencesVersion, "identity publish"); err != nil {
-				return err
-			}
 			st, err := identityStatus(ctx, d)
 			if err != nil {
 				return err

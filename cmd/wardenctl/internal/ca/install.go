@@ -29,9 +29,6 @@ Nothing changes until then. The command prints the same request until its certif
 		Example: "  wardenctl swarm ca csr > issuing.csr",
 		Args:    opt.Takes(0, 0),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			if err := d.Needs(ctx, warden.RootsVersion, "an issuing CA under another CA"); err != nil {
-				return err
-			}
 			now, err := requestIssuing(ctx, d)
 			if err != nil {
 				return err

@@ -178,9 +178,6 @@ func (r *rotation) run(cmd *cobra.Command, change func(ctx context.Context, d *c
 		if r.caKey != "" {
 			r.c.WillSendKey(d, "the root key")
 		}
-		if err := d.Needs(ctx, warden.RootsVersion, "rotating the root CA"); err != nil {
-			return err
-		}
 		before, err := d.Cluster(ctx)
 		if err != nil {
 			return err

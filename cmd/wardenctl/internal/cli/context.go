@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -62,6 +61,7 @@ func (d *Daemon) useContext(reference string) (err error) {
 			return err
 		}
 	}
+	d.Remote.Require(func(me *api.WhoAmIReply) error { return d.checkRelease(managerVersion(me)) })
 	d.Conn, d.Control, d.Local = d.Remote, api.NewControlClient(overContext{d}), api.NewLocalClient(noHost{d})
 	return nil
 }
@@ -99,9 +99,7 @@ func (n noHost) Invoke(ctx context.Context, method string, _, reply any, _ ...gr
 	proto.Merge(reply.(proto.Message), &api.InfoReply{
 		State: "running", Role: api.Role_ROLE_MANAGER, ClusterId: me.GetClusterId(), NodeId: me.GetNodeId(), Hostname: me.GetHostname(),
 		Address: n.d.Remote.Address(), Version: me.GetVersion(), Executor: me.GetExecutor(),
-		// Managers of release 0.3 do not report their apply version. No older manager can answer
-		// here, because 0.3 is the first release with operators.
-		ApplyVersion: cmp.Or(me.GetApplyVersion(), warden.GuardVersion),
+		ApplyVersion: managerVersion(me),
 	})
 	return nil
 }

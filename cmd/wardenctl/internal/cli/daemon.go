@@ -42,10 +42,14 @@ type Daemon struct {
 	changes atomic.Bool // a change was sent
 	done    sync.Map    // the changes that succeeded, by request ID
 	DialErr atomic.Pointer[error]
+	// the daemon at the socket has passed checkRelease
+	newEnough atomic.Bool
 	// vet can refuse a call before the call is sent. It may be nil.
 	vet func(ctx context.Context, d *Daemon, method string, request any) error
 
 	Reads bool // the command changes nothing, so "self" may be any manager
+	// the calls work with a daemon of any release, so none is refused
+	AnyRelease bool
 	// the calls are those of other programs, so no change belongs to this run
 	Forwards bool
 	Patience time.Duration // bounds each wait for an answer; 0: the context alone does
@@ -81,12 +85,8 @@ func (d *Daemon) useSocket() error {
 	conn, err := grpc.NewClient("passthrough:///localhost", append(slices.Clip(flowControl),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(warden.MessageMax)),
-		grpc.WithUnaryInterceptor(d.unary),
-		grpc.WithStreamInterceptor(func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer,
-			opts ...grpc.CallOption) (grpc.ClientStream, error) {
-			s, err := open(ctx, desc, conn, method, opts...)
-			return checkedStream{s}, err
-		}),
+		grpc.WithChainUnaryInterceptor(d.unary, d.callIfNewEnough),
+		grpc.WithStreamInterceptor(d.streamIfNewEnough),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: cmp.Or(d.To.dialMax, 20*time.Second)}),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			conn, err := d.To.dial(ctx)

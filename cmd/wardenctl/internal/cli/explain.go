@@ -52,19 +52,23 @@ func (d *Daemon) Explain(ctx context.Context, err error) error {
 		return warden.Hint(warden.Errorf(warden.CodeTimeout, "waiting for "+d.To.Name, "no answer in time; the outcome is unknown"),
 			d.repeat("to wait longer, use --timeout"))
 	}
-	if UnknownCall(err) {
+	if unknownCall(err) {
 		if d.Remote != nil {
-			return NotUpgraded("this command")
+			return errNewCall
 		}
 		if info, infoErr := d.Info(ctx); infoErr == nil {
 			if info.GetState() == "running" && info.GetRole() == api.Role_ROLE_MANAGER {
-				return NotUpgraded("this command")
+				return errNewCall
 			}
 			return clusterhealth.NotServing(info)
 		}
 	}
 	return api.FromError(err)
 }
+
+// errNewCall is for a call that the managers of the last release do not have.
+var errNewCall = warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "this command becomes available when all managers are upgraded"),
+	"`wardenctl status` names the managers that are not upgraded yet")
 
 // Tests replace these facts about the machine.
 var goos, stateDir, root = runtime.GOOS, warden.DefaultStateDir, os.DirFS("/")
@@ -164,8 +168,8 @@ func (d *Daemon) repeat(more string) string {
 // Code returns the code of a call's error.
 func Code(err error) warden.Code { return warden.CodeOf(api.FromError(err)) }
 
-// UnknownCall reports whether a call has failed because the daemon is too old to have it.
-func UnknownCall(err error) bool {
+// unknownCall reports whether a call has failed because the daemon does not serve it.
+func unknownCall(err error) bool {
 	st := status.Convert(err)
 	return st.Code() == codes.Unimplemented && len(st.Details()) == 0
 }

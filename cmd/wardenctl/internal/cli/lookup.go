@@ -112,8 +112,7 @@ func (d *Daemon) Cluster(ctx context.Context) (*api.Cluster, error) {
 	return c, err
 }
 
-// ClusterBasics is like Cluster, but an operator who is limited to zones gets only a few fields,
-// such as the apply version.
+// ClusterBasics is like Cluster, but an operator who is limited to zones gets only a few fields.
 func (d *Daemon) ClusterBasics(ctx context.Context) (*api.Cluster, error) {
 	return d.ClusterRecord(ctx, false)
 }
@@ -128,58 +127,6 @@ func (d *Daemon) ClusterRecord(ctx context.Context, local bool) (*api.Cluster, e
 		return nil, err
 	}
 	return found[0], nil
-}
-
-// Needs refuses a feature unless the cluster has at least the given apply version, because older
-// managers would ignore the feature or not know it. Errors: CodeUnsupported.
-func (d *Daemon) Needs(ctx context.Context, version uint32, feature string) error {
-	cluster, err := d.ClusterBasics(ctx)
-	if err != nil || cluster.GetApplyVersion() >= version {
-		return err
-	}
-	return NotUpgraded(feature)
-}
-
-// NeedsIf is like Needs, for a feature that the command may not use.
-func (d *Daemon) NeedsIf(ctx context.Context, used bool, version uint32, feature string) error {
-	if !used {
-		return nil
-	}
-	return d.Needs(ctx, version, feature)
-}
-
-// Feature describes a feature for NeedsAll: whether the command uses it, the apply version that it
-// needs, and its name in errors. The type is an alias, so that `go vet` accepts literals without
-// field names.
-type Feature = struct {
-	Used    bool
-	Version uint32
-	Name    string
-}
-
-// NeedsAll calls NeedsIf for each feature, up to the first error.
-func (d *Daemon) NeedsAll(ctx context.Context, features []Feature) error {
-	for _, f := range features {
-		if err := d.NeedsIf(ctx, f.Used, f.Version, f.Name); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func NotUpgraded(feature string) error {
-	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "%s becomes available when all managers are upgraded", feature),
-		"`wardenctl status` names the managers that are not upgraded yet")
-}
-
-// Knows returns an error if the daemon's apply version is lower than version, because such a daemon
-// would ignore the feature. Errors: CodeUnsupported.
-func Knows(info *api.InfoReply, version uint32, feature string) error {
-	if info.GetApplyVersion() >= version {
-		return nil
-	}
-	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon runs a version that does not know %s", feature),
-		"restart the daemon with the version of this wardenctl")
 }
 
 // NodesOf yields the nodes of a zone. It implements servicespec.NodeLister.
@@ -225,10 +172,4 @@ func (d *Daemon) OwnZone(ctx context.Context, right policy.Right) (string, error
 		return seen[0], nil // The refusal of a viewer then names the right zone.
 	}
 	return policy.OwnZone(me.GetGrants(), right)
-}
-
-// IsManager reports whether the daemon runs as a manager.
-func (d *Daemon) IsManager(ctx context.Context) bool {
-	info, err := d.Info(ctx)
-	return err == nil && info.GetState() == "running" && info.GetRole() == api.Role_ROLE_MANAGER
 }

@@ -3,7 +3,7 @@
 //
 // A command gets its Daemon from Run.With, Run.Reading or Run.Streaming. These apply --timeout,
 // give each change a request ID, explain errors, and refuse any call that would show the managers
-// a secret of a guarded zone.
+// a secret of a guarded zone. A Daemon also refuses a daemon from before the last release.
 package cli
 
 import (

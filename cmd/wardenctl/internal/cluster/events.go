@@ -68,10 +68,6 @@ have no past events. "wardenctl audit ls" also shows who made a change.`,
 				if err := cli.CheckPeriod(since, until); err != nil {
 					return err
 				}
-				// An older manager would ignore the times.
-				if err := d.Needs(ctx, warden.AuditVersion, "showing past events"); err != nil {
-					return err
-				}
 			}
 			stream, err := d.Control.Events(ctx, request)
 			if err != nil {

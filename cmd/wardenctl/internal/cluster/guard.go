@@ -80,9 +80,6 @@ func swarmGuard(ctx context.Context, c *cli.Run, d *cli.Daemon, args []string, k
 		if err := checkHostZone(g, request.Keys); err != nil {
 			return err
 		}
-		if err := opensBoxes(ctx, d, request.Keys); err != nil {
-			return err
-		}
 		request.KeyFile = clearKeyFile(d, keyFile, request.Keys)
 	}
 	if request.Pin != nil || request.Keys != nil {
@@ -180,8 +177,8 @@ func (f joinGuardFlags) read(c *cli.Run, cmd *cobra.Command, tokenFile string) (
 	return &api.GuardSettings{Pin: pin.Bytes(), Keys: keys}, err
 }
 
-// mayGetGuard returns an error if the settings must not be sent to the daemon. An older daemon
-// would ignore them and join unguarded, and managers could read the key on an unguarded member.
+// mayGetGuard returns an error if the settings must not be sent to the daemon. Managers could
+// read the key on an unguarded member.
 func mayGetGuard(ctx context.Context, d *cli.Daemon, settings *api.GuardSettings) error {
 	if settings == nil {
 		return nil
@@ -189,9 +186,6 @@ func mayGetGuard(ctx context.Context, d *cli.Daemon, settings *api.GuardSettings
 	info, err := d.Info(ctx)
 	if err != nil {
 		return err
-	}
-	if err := cli.Knows(info, warden.GuardVersion, "guarded zones"); err != nil {
-		return warden.Wrap("joining", err)
 	}
 	switch {
 	case info.GetNodeId() != "" && info.GetGuard() == nil:

@@ -98,15 +98,6 @@ on 51820.`,
 				request.AddressPools = strings.Split(strings.Join(request.AddressPools, ","), ",")
 			}
 			request.HeartbeatNs = int64(beat)
-			if err := knows(ctx, d, []cli.Feature{
-				{api.DataPathOf(request.DataPathPort) != warden.TunnelPort, warden.DataPathVersion, "--data-path-port"},
-				{beat != 0 && beat != warden.HeartbeatPeriod, warden.SilenceVersion, "--dispatcher-heartbeat"},
-			}); err != nil {
-				return err
-			}
-			if err := knowsListen(ctx, d, request.Listen); err != nil {
-				return err
-			}
 			if production.on {
 				return production.run(ctx, d)
 			}
@@ -166,7 +157,7 @@ func canInitWithShares(info *api.InfoReply) error {
 		return warden.Hint(warden.Errorf(warden.CodeInitialized, "", "this node belongs to a cluster already"),
 			"`wardenctl swarm update --autolock` and `wardenctl swarm unlock-key --rotate` also take --shares")
 	}
-	return knowsShares(info)
+	return nil
 }
 
 // firstTokenWait is how long a new cluster may take for its first change.

@@ -28,11 +28,7 @@ import (
 	"warden/internal/shellword"
 )
 
-const (
-	productionZone = "prod"
-	// productionVersion is the first apply version with all that --production sets.
-	productionVersion = max(warden.SharesVersion, warden.BackupVersion, warden.LostVolumesVersion, warden.SecretEnvVersion)
-)
+const productionZone = "prod"
 
 const productionHelp = `
 --production turns autolock on, creates the zone prod, hardens prod and default, and makes a backup key. It mints no token and prints
@@ -101,9 +97,6 @@ func (p *productionInit) run(ctx context.Context, d *cli.Daemon) error {
 		return err
 	}
 	isNew := info.GetState() == "uninitialized"
-	if err := cli.Knows(info, productionVersion, "--production"); err != nil {
-		return err
-	}
 	if !isNew && !p.folder.has(keepMark) {
 		return p.otherCluster()
 	}

@@ -81,12 +81,6 @@ stays guarded until "wardenctl swarm leave --unguard", even if the join fails. A
 					c.WillSendKey(d, "the zone key")
 					settings.KeyFile = clearKeyFile(d, guarded.keyFile, settings.Keys)
 				}
-				if err := opensBoxes(ctx, d, []byte(token), settings.GetKeys()); err != nil {
-					return warden.Wrap("joining", err)
-				}
-				if err := knowsListen(ctx, d, request.Listen); err != nil {
-					return err
-				}
 				if err := mayGetGuard(ctx, d, settings); err != nil {
 					return err
 				}

@@ -52,9 +52,6 @@ shows what it waits for. With --manager-pin, the node accepts the manager at onc
 			return opt.Takes(1, 1)(cmd, args)
 		},
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			if err := knows(ctx, d, []cli.Feature{{len(pin) > 0, warden.ManagerPinVersion, "--manager-pin"}}); err != nil {
-				return err
-			}
 			addresses, err := c.FindManagers(ctx, args)
 			if err != nil {
 				return err

@@ -4,10 +4,7 @@ import (
 	"context"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
-	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
@@ -33,10 +30,6 @@ the cluster's time is not ahead, nothing changes.`,
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			reply, err := d.Control.ResetTime(ctx, &api.ResetTimeRequest{Force: force})
 			switch {
-			case status.Code(err) == codes.Unimplemented && d.IsManager(ctx):
-				return warden.Hint(warden.Errorf(warden.CodeUnsupported, "",
-					"this manager runs an earlier version, which cannot reset the time"),
-					"upgrade all managers, then repeat the command")
 			case err != nil:
 				return err
 			case reply.GetFromNs() != 0:

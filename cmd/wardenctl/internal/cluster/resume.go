@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
@@ -33,9 +32,6 @@ The command refuses while the managers lack signed changes of a guarded zone, al
 		Example: "  wardenctl swarm resume --dry-run\n  wardenctl swarm resume",
 		Args:    opt.Takes(0, 0),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			if err := d.Needs(ctx, warden.RestoreVersion, "`wardenctl swarm resume`"); err != nil {
-				return err
-			}
 			reply, err := d.Control.Resume(ctx, req)
 			if err != nil {
 				return err

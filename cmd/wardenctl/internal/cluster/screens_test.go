@@ -11,7 +11,6 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/clitest"
 	"warden/cmd/wardenctl/internal/nodes"
-	"warden/internal/clients/browse"
 	"warden/internal/keys/keyio"
 	"warden/internal/sensitive"
 )
@@ -38,7 +37,7 @@ func TestScreens(t *testing.T) {
 			Certificates: []string{"m1: 48 hours left"}, Notes: []string{"old-key: m2"},
 			Problems: []*api.TaskProblem{{TaskId: "t3", ServiceName: "web", Slot: 2, State: "pending", Reason: "no suitable node"},
 				{TaskId: "t1", ServiceName: "web", Slot: 1, State: "failed"}}},
-		nodes: linesIn(t, (*cli.Lines)(browse.Nodes(hosts, states, nil))),
+		nodes: linesIn(t, (*cli.Lines)(clitest.NodeLines(hosts, states, nil))),
 	}
 	show("status of a manager", manager.write(&out, clitest.Now))
 	worker := &health{info: &api.InfoReply{State: "running", NodeId: hosts[0].Id, Role: api.Role_ROLE_WORKER, Zone: "pci", Hostname: "w2",

@@ -127,18 +127,3 @@ func readBoxesOr(c *cli.Run, op, path string, limit int) ([]byte, error) {
 	}
 	return data, err
 }
-
-// opensBoxes refuses a daemon that is too old for boxes, if one of the texts has any.
-func opensBoxes(ctx context.Context, d *cli.Daemon, texts ...[]byte) error {
-	for _, text := range texts {
-		if tpm.Find(text) == nil {
-			continue
-		}
-		info, err := d.Info(ctx)
-		if err != nil {
-			return err
-		}
-		return cli.Knows(info, warden.SealVersion, "the boxes of `wardenctl seal`")
-	}
-	return nil
-}

@@ -105,14 +105,6 @@ Tasks that run stay where they are.`,
 		if request.TrustDomain == "" && cmd.Flags().Changed("trust-domain") {
 			return opt.Usage(cmd, "--trust-domain is empty")
 		}
-		beat := time.Duration(request.HeartbeatNs)
-		if err := d.NeedsAll(ctx, append(settings.Cluster.Needs(request), []cli.Feature{
-			{len(request.AddressPoolsAdd) > 0, warden.NetworksVersion, "--addr-pool-add"},
-			// Every version has the default period, so that value needs no upgrade.
-			{beat != 0 && beat != warden.HeartbeatPeriod, warden.SilenceVersion, "--dispatcher-heartbeat"},
-		}...)); err != nil {
-			return err
-		}
 		if request.Autolock != nil {
 			return updateAutolock(ctx, c, d, request, *request.Autolock, &split)
 		}
@@ -156,9 +148,6 @@ instead.`,
 		Example: "  wardenctl swarm release-brake",
 		Args:    opt.Takes(0, 0),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			if err := d.Needs(ctx, warden.SilenceVersion, "swarm release-brake"); err != nil {
-				return err
-			}
 			if err := c.Outcome(d.Control.UpdateCluster(ctx, &api.UpdateClusterRequest{ReleaseBrake: true})); err != nil {
 				return err
 			}

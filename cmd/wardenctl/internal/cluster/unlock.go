@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -62,6 +61,7 @@ down.`,
 				}
 			}
 			return c.OnHosts(cmd, hosts, func(ctx context.Context, d *cli.Daemon) (string, error) {
+				d.AnyRelease = true // An upgrade may need an older manager for its quorum.
 				if !reset {
 					c.WillSendKey(d, "the unlock key or share")
 				}
@@ -111,8 +111,6 @@ func readUnlockTexts(ctx context.Context, c *cli.Run, path string) ([][]byte, er
 	return keyio.Input{Files: []string{path}, Stdin: c.Stdin, Stderr: c.Stderr}.Read(ctx, keyio.Unlock)
 }
 
-func knowsShares(info *api.InfoReply) error { return cli.Knows(info, warden.SharesVersion, "shares") }
-
 // runs reports whether the daemon belongs to a cluster and is not locked.
 func runs(ctx context.Context, d *cli.Daemon) bool {
 	info, err := d.Info(ctx)
@@ -121,9 +119,6 @@ func runs(ctx context.Context, d *cli.Daemon) bool {
 
 // forgetShares implements "swarm unlock --reset" for one manager, and returns the line to print.
 func forgetShares(ctx context.Context, d *cli.Daemon, info *api.InfoReply) (string, error) {
-	if err := knowsShares(info); err != nil {
-		return "", err
-	}
 	if _, err := d.Local.Unlock(ctx, &api.UnlockRequest{ForgetShares: true}); err != nil {
 		return "", err
 	}
@@ -133,9 +128,6 @@ func forgetShares(ctx context.Context, d *cli.Daemon, info *api.InfoReply) (stri
 // unlock sends keys and shares to a manager until the manager is unlocked, and returns the line to
 // print. It continues after a refusal. If the manager then unlocks, the refusal is only a warning.
 func unlock(ctx context.Context, c *cli.Run, d *cli.Daemon, info *api.InfoReply, texts [][]byte) (line string, _ error) {
-	if err := knowsShares(info); err != nil && slices.ContainsFunc(texts, shares.Is) {
-		return "", err
-	}
 	inbox := info.GetUnlockInbox()
 	var refused []error
 	for _, text := range texts {

@@ -89,9 +89,6 @@ also works on a locked manager.`,
 }
 
 func rotateUnlockKey(ctx context.Context, c *cli.Run, d *cli.Daemon, now *api.Cluster, split *keyio.Flags, quiet bool) error {
-	if split.Given() && now.GetApplyVersion() < warden.SharesVersion {
-		return cli.NotUpgraded("--shares")
-	}
 	err := keyChange{
 		split: split, quiet: quiet, taken: hasKey(d),
 		send: func(recipient []byte, record *api.KeyShares) error {
@@ -165,9 +162,7 @@ func updateAutolock(ctx context.Context, c *cli.Run, d *cli.Daemon, request *api
 		return c.Println(strings.Join(lines, "\n"))
 	}
 	// Shares are printed before the change, so the likely refusals must come first.
-	if split.Given() && now.GetApplyVersion() < warden.SharesVersion {
-		return cli.NotUpgraded("--shares")
-	} else if split.Given() && now.GetAutolock() {
+	if split.Given() && now.GetAutolock() {
 		return warden.Hint(warden.Errorf(warden.CodeExists, "", "autolock is on already, and unlock key %s cannot be split afterwards",
 			now.GetUnlockKeyId()),
 			"give the same flags to `wardenctl swarm unlock-key --rotate`")

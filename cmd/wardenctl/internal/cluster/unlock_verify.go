@@ -52,8 +52,8 @@ type publicLock interface {
 	GetUnlockShares() *api.KeyShares
 }
 
-// currentLock returns the lock of the manager's own key file, which needs no leader. In a context
-// or at an older daemon, it returns the cluster's lock. whose names that lock for messages.
+// currentLock returns the lock of the manager's own key file, which needs no leader. In a context,
+// it returns the cluster's lock. whose names that lock for messages.
 func currentLock(ctx context.Context, d *cli.Daemon) (lock publicLock, whose string, err error) {
 	info, err := d.Local.Info(ctx, &api.InfoRequest{Host: true})
 	if err != nil {
@@ -79,9 +79,8 @@ func verifyKey(text []byte, lock publicLock, whose string) (string, error) {
 		return "", err
 	}
 	key.Wipe()
-	// An older daemon that is locked reports only the ID.
 	got, want := key.Recipient(), lock.GetUnlockRecipient()
-	if got.KeyID() != lock.GetUnlockKeyId() || len(want) > 0 && !bytes.Equal(got[:], want) {
+	if got.KeyID() != lock.GetUnlockKeyId() || !bytes.Equal(got[:], want) {
 		return "", warden.Hint(warden.Errorf(warden.CodeWrongUnlock, "", "this is %s, but %s is %s", key, whose, lock.GetUnlockKeyId()),
 			"the key is an older or newer one, or belongs to another cluster")
 	}

@@ -1,6 +1,7 @@
 package clusterfile
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -37,11 +38,8 @@ func Fetch(ctx context.Context, d *cli.Daemon) (*Setup, error) {
 	}
 	operators, listErr := allOperators(ctx, d)
 	cluster, err := d.Cluster(ctx)
-	if err != nil {
+	if err = cmp.Or(err, listErr); err != nil {
 		return nil, err
-	}
-	if listErr != nil && cluster.ApplyVersion >= warden.OperatorsVersion {
-		return nil, listErr
 	}
 	s := &Setup{Cluster: cluster, Zones: byName(zones), Operators: byName(operators)}
 	if newer := s.newer(); len(newer) > 0 {
@@ -53,16 +51,8 @@ func Fetch(ctx context.Context, d *cli.Daemon) (*Setup, error) {
 	return s, nil
 }
 
-// allOperators asks for the list in pieces only if it is too large for one answer, because managers
-// of release 0.4 cannot send it so.
-func allOperators(ctx context.Context, d *cli.Daemon) ([]*api.Operator, error) {
-	operators, err := cli.Listed(ctx, d, api.Kind_KIND_OPERATOR, false, (*api.Object).GetOperator)
-	if cli.Code(err) != warden.CodeTooLarge {
-		return operators, err
-	}
-	if err := d.Needs(ctx, warden.ClusterFileVersion, "reading so many operators"); err != nil {
-		return nil, err
-	}
+// allOperators asks for the list in pieces, because it can be too large for one answer.
+func allOperators(ctx context.Context, d *cli.Daemon) (operators []*api.Operator, err error) {
 	lines, err := d.AllLines(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_OPERATOR, Whole: true})
 	for _, line := range lines {
 		operators = append(operators, line.GetObject().GetOperator())

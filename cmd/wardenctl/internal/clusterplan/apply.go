@@ -131,17 +131,11 @@ func (a *apply) compare(ctx context.Context, cluster *clusterfile.Setup, file *c
 
 // try lets the managers make all steps on a copy of their state.
 func (a *apply) try(ctx context.Context, d *cli.Daemon, p *Plan) error {
-	const untried = "the managers have not tried the steps, because %s. They may still refuse one, such as the removal of a zone in use"
-	admin, upgraded := policy.Holds(p.options.Caller.Grants, policy.Administer, ""), p.old.cluster.ApplyVersion >= warden.ClusterFileVersion
-	switch {
-	case a.dryRun && !admin:
-		a.c.Note(untried, "that needs the role admin")
+	admin := policy.Holds(p.options.Caller.Grants, policy.Administer, "")
+	if a.dryRun && !admin {
+		a.c.Note("the managers have not tried the steps, because that needs the role admin. " +
+			"They may still refuse one, such as the removal of a zone in use")
 		return nil
-	case a.dryRun && !upgraded:
-		a.c.Note(untried, "not all of them are upgraded")
-		return nil
-	case !upgraded:
-		return cli.NotUpgraded("swarm apply")
 	}
 	request := &api.CheckPlanRequest{}
 	for _, s := range p.Steps {

@@ -117,7 +117,7 @@ func (p *Plan) refuse(err error, o object, key ...string) {
 // NameStopped adds to the plan the services that a stricter rule keeps from starting tasks. No
 // rule of a zone reads the parts of a spec that are hidden from auditors.
 func (p *Plan) NameStopped(services []*api.Service) {
-	wanted, version := stateOf(&p.file.Setup).zones, p.old.cluster.ApplyVersion
+	wanted := stateOf(&p.file.Setup).zones
 	for _, e := range where(p.entries, (*entry).changesRules) {
 		old, next := p.old.zones[e.name], p.goal.zones[e.name]
 		if e.sign == leaves {
@@ -126,7 +126,8 @@ func (p *Plan) NameStopped(services []*api.Service) {
 		var stopped []string
 		for _, s := range services {
 			name, t := s.GetSpec().GetName(), s.GetSpec().GetTask()
-			if t.GetZone() == e.name && specrule.ZoneForbids(version, next, name, t) && !specrule.ZoneForbids(version, old, name, t) {
+			forbids := func(z *api.Zone) bool { return specrule.ZoneForbids(warden.ApplyVersion, z, name, t) }
+			if t.GetZone() == e.name && forbids(next) && !forbids(old) {
 				stopped = append(stopped, name)
 			}
 		}

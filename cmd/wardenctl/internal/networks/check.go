@@ -47,9 +47,6 @@ the host network, which reach every task of their nodes. The exit code is 1 if s
 			return c.Names(api.Kind_KIND_SERVICE)(cmd, given, begun)
 		},
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			if err := d.Needs(ctx, warden.NetworksVersion, "network check"); err != nil {
-				return err
-			}
 			request := &api.DiagnoseNetworkRequest{Services: args}
 			if len(args) == 2 && isAddress(args[1]) {
 				if name, _, _ := strings.Cut(args[1], ":"); namedPort().MatchString(args[1]) {
@@ -58,9 +55,6 @@ the host network, which reach every task of their nodes. The exit code is 1 if s
 							"for an outside host, give its IP address")
 				}
 				request.Services, request.Destination = args[:1], args[1]
-			}
-			if err := d.NeedsIf(ctx, request.Destination != "", warden.EgressVersion, "the check of an address"); err != nil {
-				return err
 			}
 			reply, err := d.Control.DiagnoseNetwork(ctx, request)
 			if err != nil {

@@ -54,18 +54,6 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
   wardenctl network create --zone default --zone pci front`,
 		Args: opt.Takes(1, 1),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			if err := d.Needs(ctx, warden.NetworksVersion, "network create"); err != nil {
-				return err
-			}
-			if err := d.NeedsIf(ctx, request.GetAttachable(), warden.HabitsVersion, "--attachable"); err != nil {
-				return err
-			}
-			if err := d.NeedsIf(ctx, len(request.GetOptions()) > 0, warden.NetworkMTUVersion, "--opt "+api.MTUOption); err != nil {
-				return err
-			}
-			if err := d.NeedsIf(ctx, ipv6, warden.IPv6Version, "--ipv6"); err != nil {
-				return err
-			}
 			if ipv6 {
 				request.Options[specrule.IPv6Option] = "true"
 			}
@@ -139,9 +127,6 @@ func listCommand(c *cli.Run) *cobra.Command {
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			f, err := flags.Wanted(ctx, c, d)
 			if err != nil {
-				return err
-			}
-			if err := d.Needs(ctx, warden.NetworksVersion, "network ls"); err != nil {
 				return err
 			}
 			reply, err := d.List(ctx, api.Kind_KIND_NETWORK, flags.Local)
@@ -248,9 +233,6 @@ func rotateTunnelKeysCommand(c *cli.Run) *cobra.Command {
 		Example: "  wardenctl network rotate-keys",
 		Args:    opt.Takes(0, 0),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			if err := d.Needs(ctx, warden.NetworksVersion, "network rotate-keys"); err != nil {
-				return err
-			}
 			if err := c.Outcome(d.Control.RotateTunnelKeys(ctx, &api.RotateTunnelKeysRequest{})); err != nil {
 				return err
 			}

@@ -55,9 +55,6 @@ standard input is a terminal.`,
 		},
 		ValidArgsFunction: c.Names(api.Kind_KIND_NODE),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			if err := d.Needs(ctx, warden.ApprovalsVersion, "approving nodes"); err != nil {
-				return err
-			}
 			if all {
 				var err error
 				if args, err = waiting(ctx, c, d); err != nil {
@@ -90,8 +87,6 @@ func approve(ctx context.Context, c *cli.Run, d *cli.Daemon, ref string, key []b
 		}
 		key = found.Nodes[0].NewKey
 		c.Note("approving the new key %x of the host at %s", key, found.Nodes[0].WaitsAt)
-	} else if err := d.Needs(ctx, warden.RestoreVersion, "--key"); err != nil {
-		return nil, err
 	}
 	return d.Control.ApproveKey(ctx, &api.ApproveKeyRequest{Reference: ref, KeyHash: key})
 }

@@ -20,6 +20,7 @@ import (
 	"warden/cmd/wardenctl/internal/tasks"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
+	"warden/internal/namelist"
 )
 
 func Command(c *cli.Run) *cobra.Command {
@@ -45,7 +46,7 @@ func listCommand(c *cli.Run) *cobra.Command {
 			}
 			bare := flags.Quiet || flags.Format != ""
 			var waiting []*api.Line
-			var silent []string
+			var silent, tooOld []string
 			err = flags.Print(c, NodeListing(nodes.Only(func(l *api.Line) bool {
 				if l.GetNode().GetWaitsAt() != "" && !bare {
 					waiting = append(waiting, l)
@@ -53,10 +54,16 @@ func listCommand(c *cli.Run) *cobra.Command {
 				if n := l.GetObject().GetNode(); managerStatus(n, l.GetNode()) == "Unreachable" && !bare {
 					silent = append(silent, n.GetHostname())
 				}
+				if n := l.GetObject().GetNode(); clusterhealth.WaitsForUpgrade(n, l.GetNode()) && !bare {
+					tooOld = append(tooOld, n.GetHostname())
+				}
 				return true
 			}), self, bare))
 			noteLocked(ctx, c, d, silent)
 			noteWaiting(c, waiting)
+			if len(tooOld) > 0 {
+				c.Note("these workers wait for their upgrade, and get no new tasks: %s", namelist.Some(tooOld, 10))
+			}
 			return err
 		}),
 	})
@@ -96,8 +103,11 @@ func Row(line *api.Line, self string, bare bool) ui.Row {
 		zone += " (" + moving + ")"
 	}
 	status := ui.Title(st.GetLiveness().Word())
-	if st.GetWaitsAt() != "" {
+	switch {
+	case st.GetWaitsAt() != "":
 		status = "Waiting"
+	case clusterhealth.WaitsForUpgrade(n, st):
+		status = "Waiting (upgrade)"
 	}
 	if len(st.GetNewKey()) > 0 {
 		status += " (new key)"
@@ -106,7 +116,7 @@ func Row(line *api.Line, self string, bare bool) ui.Row {
 		"ID": id, "Self": n.GetId() == self, "Hostname": n.GetHostname(), "Status": status,
 		"Availability": ui.Title(n.GetAvailability().Word()), "ManagerStatus": managerStatus(n, st), "Role": n.EffectiveRole().Word(),
 		"Zone": zone, "Moving": moving, "Address": cmp.Or(n.GetAddress(), n.GetIp()), "Labels": ui.LabelText(n.GetLabels()),
-		"EngineVersion": n.GetDescription().GetVersion(), "Message": st.GetMessage(),
+		"EngineVersion": n.GetDescription().GetVersion(), "Message": clusterhealth.NodeMessage(n, st),
 	}
 }
 
@@ -136,8 +146,7 @@ func inspectCommand(c *cli.Run) *cobra.Command {
 			return nil, err
 		}
 		var blocks []*api.AddressBlock
-		// A node without network settings has no address blocks. Skip the request for such a node,
-		// because the manager may be too old to list address blocks.
+		// A node without network settings has no address blocks.
 		if n.GetNetwork() != nil {
 			if blocks, err = cli.Listed(ctx, d, api.Kind_KIND_ADDRESS_BLOCK, false, (*api.Object).GetAddressBlock, n.GetId()); err != nil {
 				return nil, err
@@ -209,10 +218,6 @@ report and nobody has added.`,
 				request.GetZone() == "" && len(request.GetAddressesAdd())+len(request.GetAddressesRemove()) == 0 {
 				return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"),
 					"give --availability, --role, --label-add, --label-rm, --zone, --address-add or --address-rm")
-			}
-			if err := d.NeedsIf(ctx, len(request.GetAddressesAdd())+len(request.GetAddressesRemove()) > 0, warden.AddressesVersion,
-				"changing the addresses of a node"); err != nil {
-				return err
 			}
 			ref, err := d.Self(ctx, args[0])
 			if err != nil {

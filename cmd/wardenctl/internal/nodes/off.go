@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
@@ -38,9 +37,6 @@ name. The manager keeps its own tasks. After "warden recover", the same holds fo
 		Example: "  wardenctl node confirm-off worker-2",
 		Args:    opt.Takes(1, -1), ValidArgsFunction: c.Names(api.Kind_KIND_NODE),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			if err := d.Needs(ctx, warden.ExclusiveVersion, "confirming that a node is off"); err != nil {
-				return err
-			}
 			if err := askWhetherOff(ctx, c, args); err != nil {
 				return err
 			}

@@ -222,7 +222,7 @@ func stoppages(ctx context.Context, d *cli.Daemon, atTerminal bool) (lines []str
 		return nil, false, err
 	}
 	cluster := clusters[0]
-	if len(cluster.GetApiCaCert()) > 0 { // Otherwise the manager may be too old to have operators.
+	if len(cluster.GetApiCaCert()) > 0 { // Without an API CA, nobody has a folder.
 		operators, err := cli.Listed(ctx, d, api.Kind_KIND_OPERATOR, true, (*api.Object).GetOperator)
 		if err != nil {
 			return nil, false, err
@@ -289,8 +289,7 @@ func askAboutFolders(ctx context.Context, c *cli.Run, d *cli.Daemon, ref string,
 }
 
 // previewRemoval prints what would stop working if the node were removed. The client computes the
-// preview from the cluster's records, because an older manager would treat a request for a dry run
-// as a request to remove the node.
+// preview from the cluster's records.
 func previewRemoval(ctx context.Context, c *cli.Run, d *cli.Daemon, ref string, compromised bool) error {
 	n, state, err := d.Node(ctx, ref, false)
 	if err != nil {

@@ -105,9 +105,6 @@ func (s *summary) steps() []string {
 	}
 	for _, n := range s.nodes {
 		first, later = append(first, n.GetFirstSteps()...), append(later, n.GetLaterSteps()...)
-		if len(n.GetFirstSteps())+len(n.GetLaterSteps()) == 0 { // from an older manager
-			later = append(later, n.GetTodo()...)
-		}
 		if slices.ContainsFunc(n.GetTodo(), saysIncomplete) {
 			first = append(first, "The list of its secrets may be incomplete. See the full report.")
 		}

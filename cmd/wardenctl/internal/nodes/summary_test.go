@@ -63,14 +63,6 @@ func TestSummaryFitsOnAScreen(t *testing.T) {
 	}
 }
 
-func TestSummaryShowsTheStepsOfAnOlderManager(t *testing.T) {
-	s := stolenManager()
-	s.nodes[0].LaterSteps, s.nodes[0].Todo = nil, []string{"replace the root"}
-	if screen := s.screen(80); !strings.Contains(screen, "1. replace the root") {
-		t.Errorf("screen() =\n%swant the manager's step", screen)
-	}
-}
-
 func TestTerminalNamesOnlyOperatorsWhoHaveFolders(t *testing.T) {
 	cluster := &api.Cluster{ApiCaCert: []byte("certificate")}
 	operators := []*api.Operator{

@@ -65,9 +65,6 @@ versions; and the services and the number of tasks that use each version. --pret
 		ValidArgsFunction: c.Names(api.Kind_KIND_CONFIG),
 	}
 	one := func(ctx context.Context, d *cli.Daemon, ref string) (*api.Secret, *api.SecretVersion, []*api.SecretUse, error) {
-		if err := Configs.known(ctx, d, "inspect"); err != nil {
-			return nil, nil, nil, err
-		}
 		version, err := configVersion(c, ctx, d, ref, format)
 		if err != nil {
 			return nil, nil, nil, err

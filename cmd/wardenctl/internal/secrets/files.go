@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
-	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
@@ -35,14 +34,6 @@ var (
 		api.ControlClient.RotateConfig, api.ControlClient.RemoveConfig}
 )
 
-// known refuses a config command if the managers do not support configs.
-func (k FileKind) known(ctx context.Context, d *cli.Daemon, command string) error {
-	if k.Kind != api.Kind_KIND_CONFIG {
-		return nil
-	}
-	return d.Needs(ctx, warden.ContainersVersion, "config "+command)
-}
-
 // creates adds the arguments, flags and action to a "create" command that already has its help
 // text.
 func creates(c *cli.Run, k FileKind, cmd *cobra.Command) *cobra.Command {
@@ -63,12 +54,6 @@ func creates(c *cli.Run, k FileKind, cmd *cobra.Command) *cobra.Command {
 		request.Name, request.Data, request.Generate, request.Labels = args[0], data, asked, labels
 		request.RotateEveryNs = int64(source.every)
 		return c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			if err := source.known(ctx, d, "create"); err != nil {
-				return err
-			}
-			if err := d.NeedsIf(ctx, request.TemplateDriver != "", warden.ProgramsVersion, "--template-driver"); err != nil {
-				return err
-			}
 			reply, err := k.createSigned(c, ctx, d, request)
 			if reply == nil {
 				return err
@@ -109,9 +94,6 @@ func rotates(c *cli.Run, k FileKind, cmd *cobra.Command) *cobra.Command {
 		}
 		defer clear(data)
 		return c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			if err := source.known(ctx, d, "rotate"); err != nil {
-				return err
-			}
 			request := &api.RotateSecretRequest{Reference: args[0], Data: data, Generate: asked, KnowsMakers: true}
 			if cmd.Flags().Changed("rotate-every") {
 				request.RotateEveryNs = new(int64(source.every))
@@ -143,9 +125,6 @@ func lists(c *cli.Run, k FileKind, example string) *cobra.Command {
 		Long:    "List " + k.Noun + "s. --zone leaves out those without zones, which are not limited to any zone.",
 		Example: example,
 		RunE: flags.Browsing(c, func(ctx context.Context, d *cli.Daemon, r *api.BrowseRequest, _ []string) error {
-			if err := k.known(ctx, d, "ls"); err != nil {
-				return err
-			}
 			found, err := d.Browse(ctx, r)
 			if err != nil {
 				return err

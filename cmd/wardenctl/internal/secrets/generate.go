@@ -1,7 +1,6 @@
 package secrets
 
 import (
-	"context"
 	"fmt"
 	"time"
 
@@ -91,15 +90,4 @@ func (s *valueSource) read(c *cli.Run, cmd *cobra.Command, what string, args []s
 		asked.Alphabet, err = recipe.ParseAlphabet(s.alphabet)
 	}
 	return nil, asked, err
-}
-
-// known refuses the command if the managers do not support its kind of file, or --generate.
-func (s *valueSource) known(ctx context.Context, d *cli.Daemon, command string) error {
-	if s.every != 0 {
-		return d.Needs(ctx, warden.RoundsVersion, "--rotate-every")
-	}
-	if s.generate {
-		return d.Needs(ctx, warden.GenerateVersion, "--generate")
-	}
-	return s.of.known(ctx, d, command)
 }

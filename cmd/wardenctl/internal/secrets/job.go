@@ -27,9 +27,6 @@ type Round struct {
 
 // RequestRound asks the job that makes the secret for a round.
 func RequestRound(ctx context.Context, d *cli.Daemon, secret string, options *api.RoundOptions) (*Round, error) {
-	if err := d.Needs(ctx, warden.RoundsVersion, "--job"); err != nil {
-		return nil, err
-	}
 	before, err := versions(ctx, d)
 	if err != nil {
 		return nil, err

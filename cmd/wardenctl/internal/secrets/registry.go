@@ -64,12 +64,6 @@ The manager asks the registry whether the password is right.`,
 			}
 			defer clear(request.Data)
 			return c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-				if err := d.Needs(ctx, warden.ContainersVersion, "registry login"); err != nil {
-					return err
-				}
-				if err := d.NeedsIf(ctx, request.AllZones, warden.ZoneLoginsVersion, "--all-zones"); err != nil {
-					return err
-				}
 				reply, err := d.Control.LogIn(ctx, request)
 				if err != nil {
 					return err

@@ -5,7 +5,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
@@ -36,12 +35,6 @@ in variables. Only an admin can do this, or confirm a secret that was removed.`,
 			return nil
 		},
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			if err := d.Needs(ctx, warden.StolenValuesVersion, "secret revoked"); err != nil {
-				return err
-			}
-			if err := d.NeedsIf(ctx, notConfidential, warden.FingerprintsVersion, "--not-confidential"); err != nil {
-				return err
-			}
 			kind := api.Kind_KIND_SECRET
 			if nodes {
 				kind = api.Kind_KIND_TOMBSTONE

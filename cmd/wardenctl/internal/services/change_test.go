@@ -41,23 +41,19 @@ func TestUpdatePrunesDockerFields(t *testing.T) {
 
 // TestChooseInit checks what --init stores, as inspect shows it.
 func TestChooseInit(t *testing.T) {
-	const old, now = warden.ProgramsVersion - 1, warden.ProgramsVersion
 	shown := regexp.MustCompile(`"Init":\w+`)
 	for _, c := range []struct {
 		flag    string
-		version uint32
 		current *api.TaskSpec
 		want    string
 	}{
-		{"", now, nil, ""},
-		{"--init", now, nil, `"Init":true`},
-		{"--init=false", now, nil, `"Init":false`},
-		{"--init", old, nil, ""},
-		{"--init=false", old, nil, string(warden.CodeUnsupported)},
-		{"--init", now, &api.TaskSpec{}, ""},
-		{"--init", now, &api.TaskSpec{Edition: warden.EditionsVersion}, `"Init":true`},
-		{"--init", now, &api.TaskSpec{Container: &api.Container{Init: api.Init_INIT_NEVER}}, `"Init":true`},
-		{"--init=false", now, &api.TaskSpec{}, `"Init":false`},
+		{"", nil, ""},
+		{"--init", nil, `"Init":true`},
+		{"--init=false", nil, `"Init":false`},
+		{"--init", &api.TaskSpec{}, ""},
+		{"--init", &api.TaskSpec{Edition: warden.FirstEdition}, `"Init":true`},
+		{"--init", &api.TaskSpec{Container: &api.Container{Init: api.Init_INIT_NEVER}}, `"Init":true`},
+		{"--init=false", &api.TaskSpec{}, `"Init":false`},
 	} {
 		run := &cli.Run{}
 		cmd := createCommand(run)
@@ -70,10 +66,10 @@ func TestChooseInit(t *testing.T) {
 		if c.current != nil {
 			spec = api.Clone(c.current)
 		}
-		got := string(warden.CodeOf(u.chooseInit(spec, c.current, c.version)))
+		u.chooseInit(spec, c.current)
 		b, err := json.Marshal(dockerview.TaskSpec(spec))
-		if got += shown.FindString(string(b)); err != nil || got != c.want {
-			t.Errorf("%q on %v in apply version %d gave %q, %v, want %q", c.flag, c.current, c.version, got, err, c.want)
+		if got := shown.FindString(string(b)); err != nil || got != c.want {
+			t.Errorf("%q on %v gave %q, %v, want %q", c.flag, c.current, got, err, c.want)
 		}
 	}
 }
@@ -92,13 +88,9 @@ func TestMissingGenericResourceOfServiceWithoutResources(t *testing.T) {
 // The test repeats its calls, because Go iterates over a map in another order each time.
 func TestSeveralFaultsGiveTheSameMessageEachTime(t *testing.T) {
 	const mount = "target=/a,tmpfs-size=1m,bind-nonrecursive,tmpfs-mode=700"
-	u := &serviceChange{create: true, secretAdd: []string{"source=a,on-change=none"}, configAdd: []string{"source=b,on-change=none"}}
 	for range 100 {
 		if _, err := parseMount(mount); err == nil || err.Error() != "bind-nonrecursive is not for type=volume" {
 			t.Fatalf("parseMount(%q) = %v, want the refusal of bind-nonrecursive", mount, err)
-		}
-		if got, want := u.refreshes(), "secret with on-change"; got != want {
-			t.Fatalf("refreshes() = %q, want %q", got, want)
 		}
 	}
 }

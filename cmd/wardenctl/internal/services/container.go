@@ -14,7 +14,6 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
-	"warden/cmd/wardenctl/internal/secrets"
 	"warden/internal/typed"
 	"warden/taskspec"
 )
@@ -166,42 +165,18 @@ func (u *serviceChange) contains() string {
 	return ""
 }
 
-// refreshes returns the flag that asks for a secret or config to be replaced in place; "" where
-// none does.
-func (u *serviceChange) refreshes() string {
-	inPlace := func(s string) bool {
-		r, err := secrets.ParseReference(s)
-		return err == nil && r.InPlace()
-	}
-	switch {
-	case slices.ContainsFunc(u.secretAdd, inPlace):
-		return u.adds("secret") + " with on-change"
-	case slices.ContainsFunc(u.configAdd, inPlace):
-		return u.adds("config") + " with on-change"
-	}
-	return ""
-}
-
-// chooseInit applies --init to t, in a cluster with the given apply version. now is the service's
-// current task spec, or nil. Errors: CodeUnsupported.
-func (u *serviceChange) chooseInit(t, now *api.TaskSpec, version uint32) error {
-	choice := api.Init_INIT_NEVER
-	switch {
-	case !u.given("init"):
-		return nil
-	case !u.container.init && version < warden.ProgramsVersion:
-		return cli.NotUpgraded("--init=false")
-	case !u.container.init:
-	case version < warden.ProgramsVersion,
-		now != nil && now.GetEdition() < warden.EditionsVersion && now.GetContainer().GetInit() == api.Init_INIT_UNSPECIFIED:
-		// the service has Warden's init anyway, and a changed spec would replace its tasks
-		return nil
-	default:
-		choice = api.Init_INIT_ALWAYS
+// chooseInit applies --init to t. now is the service's current task spec, or nil.
+func (u *serviceChange) chooseInit(t, now *api.TaskSpec) {
+	// Such a service has Warden's init anyway, and a changed spec would replace its tasks.
+	hasInitByDefault := now != nil && now.GetEdition() < warden.FirstEdition && now.GetContainer().GetInit() == api.Init_INIT_UNSPECIFIED
+	if !u.given("init") || (u.container.init && hasInitByDefault) {
+		return
 	}
 	t.Container = cmp.Or(t.Container, &api.Container{})
-	t.Container.Init = choice
-	return nil
+	t.Container.Init = api.Init_INIT_NEVER
+	if u.container.init {
+		t.Container.Init = api.Init_INIT_ALWAYS
+	}
 }
 
 // contain applies the container flags to t, and returns the entries to remove that it did not find.

@@ -157,11 +157,7 @@ func (u *serviceChange) completeNew(c *cli.Run, ctx context.Context, d *cli.Daem
 		}
 		return spec, e, e.CreateService(spec)
 	}
-	version, err := u.checkVersion(ctx, d)
-	if err != nil {
-		return nil, nil, err
-	}
-	spec, err = u.complete(c, ctx, d, spec, servicespec.Options{ApplyVersion: version, Nodes: d})
+	spec, err = u.complete(c, ctx, d, spec, servicespec.Options{Nodes: d})
 	return spec, nil, err
 }
 

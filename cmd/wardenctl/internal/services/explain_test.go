@@ -8,14 +8,13 @@ import (
 
 	"google.golang.org/grpc"
 
-	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/clitest"
 	"warden/cmd/wardenctl/internal/ui"
 )
 
-// crashing is a fake manager whose only service has a failed task. It does not implement Browse, so
-// the client falls back to List.
+// crashing is a fake manager whose only service has a failed task.
 type crashing struct {
 	api.ControlClient
 	update api.UpdateState
@@ -25,8 +24,8 @@ func (crashing) ExplainPlacement(context.Context, *api.ExplainPlacementRequest, 
 	return &api.ExplainPlacementReply{Nodes: []*api.NodeVerdict{{Hostname: "w1"}}}, nil
 }
 
-func (crashing) Browse(context.Context, *api.BrowseRequest, ...grpc.CallOption) (grpc.ServerStreamingClient[api.BrowseReply], error) {
-	return nil, warden.Errorf(warden.CodeUnsupported, "", "no such call")
+func (m crashing) Browse(ctx context.Context, r *api.BrowseRequest, _ ...grpc.CallOption) (api.Control_BrowseClient, error) {
+	return clitest.BrowseClient(ctx, m, r)
 }
 
 func (m crashing) List(_ context.Context, r *api.ListRequest, _ ...grpc.CallOption) (*api.ListReply, error) {

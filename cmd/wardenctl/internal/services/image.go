@@ -9,7 +9,6 @@ import (
 	"github.com/docker/go-units"
 	"github.com/spf13/cobra"
 
-	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
@@ -24,9 +23,6 @@ func ImageCommand(c *cli.Run) *cobra.Command {
 // nodeImages asks each node to list its images or, with prune, to remove the unused ones. If nodes
 // is nil, it asks the local node.
 func nodeImages(ctx context.Context, d *cli.Daemon, nodes []string, prune bool, each func(node string, reply *api.ImagesReply)) error {
-	if err := d.Needs(ctx, warden.ContainersVersion, "wardenctl image"); err != nil {
-		return err
-	}
 	if nodes == nil {
 		nodes = []string{"self"}
 	}

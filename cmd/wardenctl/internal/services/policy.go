@@ -51,15 +51,6 @@ func (p *policyChange) add(u *serviceChange, flags *pflag.FlagSet, kind, when st
 		opt.WordOf(api.UpdateOrder_UPDATE_ORDER_STOP_FIRST, api.UpdateOrder_UPDATE_ORDER_START_FIRST))
 }
 
-// replaces returns the first given mode, restart, update or rollback flag that older managers would
-// ignore, or "".
-func (u *serviceChange) replaces() string {
-	return u.firstGiven("mode", "max-concurrent", "restart-window", "update-monitor", "update-max-failure-ratio",
-		"update-failure-action", "update-order",
-		"rollback-parallelism", "rollback-delay", "rollback-monitor", "rollback-max-failure-ratio", "rollback-failure-action",
-		"rollback-order")
-}
-
 // change applies the flags to a policy and returns it. A nil policy stands for the default policy.
 func (p *policyChange) change(u *serviceChange, policy *api.UpdatePolicy) *api.UpdatePolicy {
 	policy = cmp.Or(policy, servicespec.DefaultPolicy())

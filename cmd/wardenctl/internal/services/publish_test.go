@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/ui"
@@ -157,7 +156,7 @@ func TestConnect(t *testing.T) {
 			}
 			// chosen by the cluster
 			u.network.has = []*api.PortConfig{{Protocol: api.Protocol_PROTOCOL_TCP, Target: 7, Published: 30007}}
-			opt := servicespec.Options{ApplyVersion: warden.ApplyVersion}
+			opt := servicespec.Options{}
 			if !create {
 				opt.Current = api.Clone(spec)
 			}

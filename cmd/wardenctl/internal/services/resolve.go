@@ -35,10 +35,6 @@ func (r *imageResolver) ResolveImage(ctx context.Context, req *api.ResolveImageR
 			taskspec.Registry(image), image))
 	reply, err := r.d.Control.ResolveImage(ctx, req)
 	answered()
-	if cli.UnknownCall(err) {
-		// An older manager does not have this call.
-		reply, err = &api.ResolveImageReply{Image: image}, nil
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -232,9 +232,6 @@ The --rollback flags of "service create" and "service update" say how tasks are 
 }
 
 func rollBack(c *cli.Run, ctx context.Context, d *cli.Daemon, ref, order string, wait *await.Flags) error {
-	if err := d.Needs(ctx, warden.ContainersVersion, "the rollback of services"); err != nil {
-		return err
-	}
 	e, s, err := editService(ctx, c, d, ref, order)
 	if err != nil {
 		return err
@@ -275,9 +272,6 @@ first.`,
 		Args:              opt.Takes(1, 1),
 		ValidArgsFunction: c.FirstName(api.Kind_KIND_SERVICE, opt.NoFiles),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			if err := d.Needs(ctx, warden.ContainersVersion, "rebalancing"); err != nil {
-				return err
-			}
 			reply, err := d.Control.RebalanceService(ctx, &api.ReferenceRequest{Reference: args[0]})
 			if err != nil {
 				return err

@@ -21,21 +21,11 @@ func (u *serviceChange) completeOrder(c *cli.Run, ctx context.Context, d *cli.Da
 	if err := u.checkLogin(c, ctx, d, spec.Task); err != nil {
 		return nil, err
 	}
-	if err := u.chooseInit(spec.Task, base.GetTask(), warden.GuardVersion); err != nil {
-		return nil, err
-	}
+	u.chooseInit(spec.Task, base.GetTask())
 	if err := taskspec.RefuseGuardedAudiences(spec.GetTask().GetIdentity().GetAudiences()); err != nil {
 		return nil, err
 	}
-	// The manager's version can only lead to a refusal. A job with rounds is refused when it is
-	// signed.
-	if !spec.HasRounds() && u.refuseNewer(spec, base, warden.GuardVersion) != nil {
-		cluster, err := d.ClusterBasics(ctx)
-		if err = cmp.Or(err, u.refuseNewer(spec, base, cluster.GetApplyVersion())); err != nil {
-			return nil, err
-		}
-	}
-	opt := servicespec.Options{ApplyVersion: warden.GuardVersion, Current: base}
+	opt := servicespec.Options{Guarded: true, Current: base}
 	if !u.asIs {
 		opt.Images = deploy.Registries{}
 	}

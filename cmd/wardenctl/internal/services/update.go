@@ -3,7 +3,6 @@ package services
 import (
 	"cmp"
 	"context"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -132,14 +131,7 @@ func updateRecord(c *cli.Run, ctx context.Context, d *cli.Daemon, ref string, u 
 	if err != nil {
 		return err
 	}
-	if err := d.NeedsIf(ctx, len(u.configAdd) > 0, warden.ContainersVersion, "--config-add"); err != nil {
-		return err
-	}
 	configRecords, err := files(ctx, d, secrets.Configs, u.configAdd)
-	if err != nil {
-		return err
-	}
-	version, err := u.checkVersion(ctx, d)
 	if err != nil {
 		return err
 	}
@@ -158,18 +150,12 @@ func updateRecord(c *cli.Run, ctx context.Context, d *cli.Daemon, ref string, u 
 		if err := cmp.Or(u.logs.apply(spec.Task), checkConnected(spec)); err != nil {
 			return err
 		}
-		if spec, err = u.complete(c, ctx, d, spec, servicespec.Options{ApplyVersion: version, Current: s.GetSpec(), Nodes: d}); err != nil {
+		if spec, err = u.complete(c, ctx, d, spec, servicespec.Options{Current: s.GetSpec(), Nodes: d}); err != nil {
 			return err
 		}
 		reply, err := d.Control.UpdateService(ctx,
 			&api.UpdateServiceRequest{Reference: s.GetId(), Version: s.GetMeta().GetVersion(), Spec: spec})
 		if cli.Code(err) == warden.CodeConflict && try < updateTries {
-			continue
-		}
-		if try > 1 && try < updateTries && cli.Code(err) == warden.CodeNotFound {
-			// Use a new request ID, because a manager of an earlier release stores the conflict
-			// under the old ID.
-			d.Run = fmt.Sprintf("%s.%d", c.RequestID, try)
 			continue
 		}
 		if err != nil {

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"warden/api"
-	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/internal/lazy"
 )
@@ -75,35 +74,4 @@ func (r *Row) declare(flags *pflag.FlagSet, name, help string, request proto.Mes
 			return m.Mutable(f).Message().Interface().(*api.QuotaChange)
 		}, name, help)
 	}
-}
-
-// A feature is the first apply version that has a setting. An older cluster's refusal has the name,
-// or else the flag.
-type feature struct {
-	version uint32
-	name    string
-}
-
-func since(version uint32) feature { return feature{version: version} }
-
-// Needs returns what the managers must support for a request that Flags has filled in.
-func (t Table) Needs(request proto.Message) []cli.Feature {
-	return t.features(func(r *Row) (bool, string) { return has(request, r.field), "--" + r.Key })
-}
-
-// UpdateNeeds is like Needs, for UpdateFlags.
-func (t Table) UpdateNeeds(request proto.Message) []cli.Feature {
-	return t.features(func(r *Row) (bool, string) {
-		flags := slices.Compact([]string{"--" + r.updateFlag("add"), "--" + r.updateFlag("rm")})
-		return has(request, r.updateField("add")) || has(request, r.updateField("remove")), strings.Join(flags, " or ")
-	})
-}
-
-func (t Table) features(use func(*Row) (used bool, flags string)) (features []cli.Feature) {
-	for _, r := range t {
-		if used, flags := use(r); used && r.needs.version != 0 {
-			features = append(features, cli.Feature{Used: true, Version: r.needs.version, Name: cmp.Or(r.needs.name, flags)})
-		}
-	}
-	return features
 }

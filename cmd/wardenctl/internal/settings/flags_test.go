@@ -9,8 +9,7 @@ import (
 	"warden/api"
 )
 
-// The checks for older managers recognise only the canonical spelling. Without them, zone guard
-// would sign an entry that those managers refuse.
+// A guarded zone signs the destination as it is spelled.
 func TestLogDestinationsGetTheirCanonicalSpelling(t *testing.T) {
 	for text, want := range map[string]string{
 		"TCP+LF://logs": "tcp+lf://logs:514", "tcp+octets://logs:1": "tcp://logs:1", "udp://logs": "udp://logs",

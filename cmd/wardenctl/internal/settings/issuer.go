@@ -32,8 +32,7 @@ var Issuer = Table{
 		usual: of(func(i *api.OIDCIssuer) string { return formatDuration(oidcrule.KeyTTL(nil, i.GetClientId() != "")) }),
 		help:  "lifetime of a login, at most 12h (default 12h for people, 15m for jobs)"},
 	{Key: "email-proof", field: "email_proof", value: emailProof(), usual: of(usualProof), widens: weakensProof,
-		needs: since(warden.MailProofVersion),
-		help:  "proof that a bound mail address needs: required, userinfo or optional"},
+		help: "proof that a bound mail address needs: required, userinfo or optional"},
 	{Key: "keys", Compared: true, field: "keys", value: fingerprint[[]byte](), widens: always},
 	{Key: "public-secret", Compared: true, field: "public_secret", value: fingerprint[string]()},
 }

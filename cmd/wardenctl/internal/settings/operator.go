@@ -21,11 +21,9 @@ var Operator = Table{
 		updateHelp: "add a `GRANT`, such as deployer:prod or auditor (repeatable)",
 		removeHelp: "remove a `GRANT`; a role without zones is removed in all zones"},
 	{Key: "oidc", Shape: List, field: "oidc_bindings", update: "*_oidc_bindings", value: verbatim("stringArray"), widens: adds,
-		needs:      feature{warden.OIDCVersion, "OIDC"},
 		help:       "add a `BINDING` of claims, such as corp:groups=shop (repeatable)",
 		removeHelp: "remove a `BINDING` of claims, and the keys of its logins"},
 	{Key: "subject", Shape: List, field: "subjects", update: "*_subjects", value: verbatim("stringArray"), widens: adds,
-		needs:      feature{warden.DockerTLSVersion, "a subject"},
 		help:       "bind a certificate's `SUBJECT` to the operator (repeatable)",
 		removeHelp: "remove a `SUBJECT` from the operator"},
 }

@@ -57,7 +57,6 @@ type Row struct {
 	// the text of an unset field, if that is not its zero value
 	usual  func(record proto.Message) string
 	widens judge // nil if the setting is not about access
-	needs  feature
 
 	help       string // of the flag
 	updateHelp string // of the flag that changes the setting or adds to it, if that differs

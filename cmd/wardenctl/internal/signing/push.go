@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -82,9 +81,6 @@ func (o *zonePush) run(ctx context.Context, c *cli.Run, d *cli.Daemon, zone stri
 	if err != nil {
 		return err
 	}
-	if err := d.Needs(ctx, warden.GuardVersion, "zone push"); err != nil {
-		return err
-	}
 	cluster, err := d.ClusterBasics(ctx)
 	if err != nil {
 		return err
@@ -96,11 +92,6 @@ func (o *zonePush) run(ctx context.Context, c *cli.Run, d *cli.Daemon, zone stri
 		}
 	}
 	WarnOfPools(c, cluster, z.Charter().Rules().AddressPools)
-	keeps := func(service string) bool { return z.Charter().Orders(service)[0].Spec.GetTask().KeepsVolumes() }
-	if slices.ContainsFunc(z.Charter().Services(), keeps) && cluster.ApplyVersion < warden.LostVolumesVersion {
-		c.Warn("not all managers are upgraded, so a new task may start with an empty volume: " +
-			"record each node's volumes with `wardenctl volume create --node NODE NAME` first")
-	}
 	opts := signer.PlanOptions{Held: cluster.GetRestore().GetHeld(), Scale: o.scale}
 	for replace := o.replace; ; replace = false {
 		plan, err := z.Plan(ctx, d.Control, opts)

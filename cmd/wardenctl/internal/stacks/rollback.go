@@ -107,9 +107,6 @@ func (u *stackRollback) run(ctx context.Context, d *cli.Daemon, name string) err
 const deployEarlier = "deploy the files of the earlier release"
 
 func planRollback(ctx context.Context, d *cli.Daemon, name, op string) (*stack.Rollback, error) {
-	if err := d.Needs(ctx, warden.DeployMarksVersion, "the rollback of stacks"); err != nil {
-		return nil, err
-	}
 	all, err := stack.Services(ctx, d.Control, name)
 	if err != nil {
 		return nil, err

@@ -157,11 +157,8 @@ func (w *watch) ask(ctx context.Context, d *cli.Daemon) (sample, error) {
 			all[n.GetNodeId()] = n
 		}
 	}
-	switch {
-	case errors.Is(err, io.EOF):
+	if errors.Is(err, io.EOF) {
 		return all, nil
-	case cli.Code(err) == warden.CodeUnsupported:
-		return nil, cli.NotUpgraded("the usage of tasks")
 	}
 	return nil, err
 }

@@ -2,7 +2,6 @@ package tasks
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,9 +34,6 @@ func exec(ctx context.Context, c *ui.Console, d *cli.Daemon, start *api.ExecStar
 	defer end(nil)
 	defer context.AfterFunc(ctx, func() { end(context.Cause(ctx)) })()
 	call, err := api.OpenExec(calling, d.Control.Exec, start, d.Patience)
-	if cli.UnknownCall(err) {
-		return 0, cmp.Or(d.Needs(ctx, warden.ExecVersion, "exec"), cli.NotUpgraded("exec"))
-	}
 	if err != nil {
 		return 0, err
 	}

@@ -69,9 +69,6 @@ With --until, --tail counts back from that time, and --follow ends at that time.
 				wrap = c.Streaming
 			}
 			return wrap(func(ctx context.Context, d *cli.Daemon, args []string) error {
-				if err := d.NeedsIf(ctx, request.GetUntilNs() != 0, warden.LogsUntilVersion, "--until"); err != nil {
-					return err
-				}
 				references, err := find(ctx, d, args)
 				if err != nil {
 					return err

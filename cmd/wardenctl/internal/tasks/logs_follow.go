@@ -102,8 +102,7 @@ func (r *logReader) call(ctx context.Context, request *api.ControlLogsRequest) e
 			if r.cursors[id] == nil {
 				r.cursors[id] = new(logcursor.Cursor)
 			}
-			// Older managers ignore SinceNs.
-			if chunk.GetTimeNs() < request.GetSinceNs() || r.cursors[id].Passed(chunk) {
+			if r.cursors[id].Passed(chunk) {
 				continue
 			}
 			r.lines++

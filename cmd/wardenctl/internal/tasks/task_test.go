@@ -7,9 +7,9 @@ import (
 
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/clitest"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
-	"warden/internal/clients/browse"
 )
 
 // Tables, filters and inspect agree that a task which has ended for good is not desired to run.
@@ -30,7 +30,7 @@ func TestDesiredStateOfEndedTasks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		found := (*cli.Lines)(browse.Of(api.Kind_KIND_TASK, []*api.Line{{Object: &api.Object{Of: &api.Object_Task{Task: task}}}},
+		found := (*cli.Lines)(clitest.Lines(api.Kind_KIND_TASK, []*api.Line{{Object: &api.Object{Of: &api.Object_Task{Task: task}}}},
 			request.GetFilters()))
 		var table strings.Builder
 		if err := TaskListing(found, flags, time.Now()).Write(&table, "{{.DesiredState}}"); err != nil ||

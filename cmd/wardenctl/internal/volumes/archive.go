@@ -35,9 +35,6 @@ type archive struct {
 	// set by transfer.check
 	compressed bool
 	survey     *volumetar.Survey
-	partial    bool // the survey covers only the head
-
-	checkedForOld bool // checkOldNode has accepted the archive
 }
 
 // openArchive opens the input, and gets its key if it is encrypted.

@@ -64,7 +64,6 @@ func (a *archive) inspect(ctx context.Context) error {
 	case a.file != nil && (a.key == nil || a.compressed):
 		return read(a.all())
 	}
-	a.partial = true
 	return nil
 }
 
@@ -99,36 +98,6 @@ func (t *transfer) formatHint(volume string, a *archive, format *volumetar.Forma
 	}
 	return "load a dump with the database's own client. To replace the volume's files, unpack the new ones into a folder, " +
 		"and run `tar -C FOLDER -c . | " + restore + "`"
-}
-
-// checkOldNode refuses an archive that a node of release 0.4 would restore wrongly. If wardenctl
-// 0.4 accepts such an archive, checkOldNode warns once instead.
-func (t *transfer) checkOldNode(a *archive) (err error) {
-	defer func() { a.checkedForOld = err == nil }()
-	var flaw string
-	switch {
-	case a.checkedForOld:
-		return nil
-	case a.strip > 0:
-		flaw = "cannot strip folders"
-	case a.compressed && t.zone != nil:
-		flaw = "cannot read a compressed archive"
-	case !a.survey.HasRoot:
-		flaw = "gives the volume to root, because the archive has no entry for the volume's own folder"
-	case a.survey.TextACLs:
-		flaw = "drops the archive's ACLs"
-	case a.partial:
-		t.c.Warn("the node has an older version of Warden, which drops any ACLs that bsdtar or `tar --acls` has written")
-		return nil
-	default:
-		return nil
-	}
-	const hint = "upgrade the node, or make the archive with GNU's `tar --xattrs -C FOLDER -c .`"
-	if flaw = "the node has an older version of Warden, which " + flaw; a.key == nil || a.compressed || a.strip > 0 {
-		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "%s", flaw), hint)
-	}
-	t.c.Warn("%s; %s", flaw, hint)
-	return nil
 }
 
 // explain prints what the node has found in a restored archive.

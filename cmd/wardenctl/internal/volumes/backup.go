@@ -130,7 +130,7 @@ func (t *transfer) backUp(ctx context.Context, volume, path string) error {
 		t.c.Warn("the backup lacks the volume's %d device nodes", sent.Devices)
 	}
 	t.say("Wrote %s to %s.", ui.Amount(sent.Bytes), target)
-	if err := t.recordBackup(ctx); err != nil && cli.Code(err) != warden.CodeUnsupported {
+	if err := t.recordBackup(ctx); err != nil {
 		t.c.Warn("the backup is complete, but `wardenctl volume ls` may not show it: %v", api.FromError(err))
 	}
 	return nil
@@ -140,10 +140,6 @@ func (t *transfer) backUp(ctx context.Context, volume, path string) error {
 func (t *transfer) recordBackup(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), outcomeFor)
 	defer cancel()
-	// An older manager would make a second backup.
-	if err := t.d.Needs(ctx, warden.ReplacedDataVersion, ""); err != nil {
-		return err
-	}
 	request := api.Clone(t.request)
 	request.Saved = true
 	stream, err := t.d.Control.BackUpVolume(ctx, request)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
@@ -27,9 +26,6 @@ reports about that data in "wardenctl status". It deletes no data.`,
 		Args:              opt.Takes(1, -1),
 		ValidArgsFunction: c.Names(api.Kind_KIND_SERVICE),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			if err := d.Needs(ctx, warden.LostVolumesVersion, "service accept-empty"); err != nil {
-				return err
-			}
 			return c.Each(args, func(ref string) (string, error) {
 				return ref, c.Outcome(d.Control.AcceptEmptyVolumes(ctx, &api.ReferenceRequest{Reference: ref}))
 			})
@@ -55,9 +51,6 @@ A claim does not say whose data the volume holds. If several slots lack a volume
 			return opt.Usage(cmd, "--node is missing")
 		}
 		return c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			if err := d.Needs(ctx, warden.LostVolumesVersion, "volume confirm"); err != nil {
-				return err
-			}
 			return c.Each(args, func(name string) (string, error) {
 				return name, c.Outcome(d.Control.CreateVolume(ctx,
 					&api.CreateVolumeRequest{Name: name, Node: node, Claimed: true, Owner: owner}))
@@ -96,13 +89,6 @@ func LossesHead(n *api.Node) string {
 
 // Losses returns a line for each service that loses volumes if the node is removed.
 func Losses(ctx context.Context, d *cli.Daemon, n *api.Node) (lines []string, err error) {
-	if err := d.Needs(ctx, warden.ContainersVersion, "volumes"); warden.CodeOf(err) == warden.CodeUnsupported {
-		return nil, nil
-	}
-	dependents := (*api.Line).GetDependents
-	if d.Needs(ctx, warden.LostVolumesVersion, "") != nil { // older managers send no dependents
-		dependents = (*api.Line).GetServices
-	}
 	r := &api.BrowseRequest{Kind: api.Kind_KIND_VOLUME, Dependents: true,
 		Filters: []*api.Filter{{Key: "node", Values: []string{n.GetId()}}}}
 	volumes := map[string][]string{} // by service
@@ -110,7 +96,7 @@ func Losses(ctx context.Context, d *cli.Daemon, n *api.Node) (lines []string, er
 		if err != nil {
 			return nil, err
 		}
-		for _, service := range dependents(line) {
+		for _, service := range line.GetDependents() {
 			volumes[service] = append(volumes[service], line.GetObject().GetVolume().GetName())
 		}
 	}

@@ -50,12 +50,9 @@ func (t *transfer) look(ctx context.Context) (*api.VolumeReceipt, error) {
 		if t.zone != nil {
 			// The volumes of a guarded zone belong to no cluster.
 			t.place.Volume, t.place.Zone, t.place.ClusterId, t.node = volume, t.zone.Name(), "", request.Node
-			if err := t.checkHosts(ctx, 0); err != nil {
+			if err := t.checkHosts(ctx, false); err != nil {
 				return nil, err
 			}
-		}
-		if out.Receipt.Replaced == nil { // The manager has answered for an older node.
-			return &api.VolumeReceipt{Blank: out.Receipt.Blank && t.zone == nil}, nil
 		}
 		return t.receipt(out, volume, request.Node, api.VolumeReceipt_LISTED)
 	})
@@ -73,21 +70,10 @@ func (t *transfer) askBeforeRestore(ctx context.Context, file *archive) error {
 	t.request.SpareReplaced = t.request.SpareDisk || ui.TerminalOf(keyboard) != nil && !t.c.Signing.Yes
 	ref, label := t.request.References[0], file.label
 	t.place = &api.VolumePlace{Volume: ref[strings.LastIndex(ref, "/")+1:]}
-	var listed *api.VolumeReceipt
-	err := t.d.Needs(ctx, warden.ReplacedDataVersion, "")
-	if err == nil {
-		listed, err = t.look(ctx)
-	} else if warden.CodeOf(err) == warden.CodeUnsupported {
-		err = nil
-	}
+	listed, err := t.look(ctx)
 	// A proposal needs neither the node nor the right to restore.
 	if err != nil && !signing.Proposes(t.c) {
 		return warden.Wrap("restoring volume "+warden.Clip(ref), t.d.Explain(ctx, err))
-	}
-	if listed != nil && listed.Replaced == nil {
-		if err := t.checkOldNode(file); err != nil {
-			return err
-		}
 	}
 	var doubts []string
 	if from, to := differences(label, t.place); from != "" {
@@ -102,16 +88,12 @@ func (t *transfer) askBeforeRestore(ctx context.Context, file *archive) error {
 	const first = "; if you may need that data, back the volume up first"
 	switch {
 	case err != nil:
-	case listed == nil:
-		doubts = append(doubts, "not all managers are upgraded, so no command can bring the replaced data back"+first)
 	case listed.Blank:
-	case listed.Replaced == nil:
-		doubts = append(doubts, "node "+t.node+" has an older version of Warden, and will not keep the replaced data"+first)
-	case listed.Replaced.RoomBytes >= 0 && t.request.SpareDisk:
+	case listed.Replaced.GetRoomBytes() >= 0 && t.request.SpareDisk:
 		// No warning is needed: the node refuses an archive that does not fit.
-	case listed.Replaced.RoomBytes < file.size() && !t.request.SpareReplaced:
+	case listed.Replaced.GetRoomBytes() < file.size() && !t.request.SpareReplaced:
 		doubts = append(doubts, "the disk of node "+t.node+" has too little room, so the node may delete the replaced data of any volume")
-	case listed.Replaced.RoomBytes < file.size():
+	case listed.Replaced.GetRoomBytes() < file.size():
 		doubts = append(doubts, "the disk of node "+t.node+" has too little room to keep all replaced data"+first)
 	}
 	if len(doubts) == 0 {

@@ -71,9 +71,6 @@ func (r *reverting) revert(ctx context.Context, volume string) error {
 	if !r.discard && !r.list {
 		r.outcome = r.swapOutcome
 	}
-	if err := r.d.Needs(ctx, warden.ReplacedDataVersion, "volume revert"); err != nil {
-		return err
-	}
 	listed, err := r.look(ctx)
 	// The manager's hint is for a restore.
 	if cli.Code(err) == warden.CodeNotFound && r.request.Node == "" {
@@ -81,10 +78,7 @@ func (r *reverting) revert(ctx context.Context, volume string) error {
 	} else if err != nil {
 		return err
 	}
-	if listed.Replaced == nil {
-		return warden.Errorf(warden.CodeUnsupported, "", "node %s has a version of Warden that keeps no replaced data", r.node)
-	}
-	copies := listed.Replaced.Copies
+	copies := listed.Replaced.GetCopies()
 	if r.list {
 		return writeReplaced(r.c.Stdout, copies, r.format)
 	}

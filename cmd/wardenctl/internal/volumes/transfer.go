@@ -73,9 +73,6 @@ func (t *transfer) run(work func(context.Context, []string) error) func(*cobra.C
 		t.d, t.progress = d, ui.NewByteProgress(t.c.Stderr, "Copied", t.quiet)
 		t.outcome = func(context.Context) (text, hint string) { return "the volume's data is unchanged", "" }
 		return t.interruptibly(ctx, func(ctx context.Context) error {
-			if err := d.Needs(ctx, warden.VolumeTransferVersion, "the backup, restore or move of a volume"); err != nil {
-				return err
-			}
 			if t.zone, err = t.guardedZone(ctx); err != nil {
 				return err
 			}
@@ -179,16 +176,17 @@ func (t *transfer) guardedZone(ctx context.Context) (*signer.Zone, error) {
 }
 
 // checkHosts refuses to sign a line that the zone's nodes would not obey, or not understand. A node
-// that does not understand an entry starts no new tasks. version is the apply version of the line.
-func (t *transfer) checkHosts(ctx context.Context, version uint32) error {
+// that does not understand an entry starts no new tasks. Unless signs is set, it checks only the
+// host names.
+func (t *transfer) checkHosts(ctx context.Context, signs bool) error {
 	unknown := map[string]bool{t.request.Node: true, t.request.To: t.request.To != ""}
 	for n, err := range t.d.NodesOf(ctx, t.zone.Name()) {
 		if err != nil {
 			return err
 		}
-		if d := n.GetDescription(); d != nil && d.ApplyVersion < version {
+		if signs && n.NeedsUpgrade() {
 			return warden.Hint(warden.Errorf(warden.CodeUnsupported, "",
-				"node %s is too old to understand a signed line about a volume", n.Hostname),
+				"node %s may be too old to understand a signed line about a volume", n.Hostname),
 				"upgrade all nodes of zone "+t.zone.Name())
 		}
 		delete(unknown, n.GetDescription().GetHostname())
@@ -228,11 +226,7 @@ func (t *transfer) sign(ctx context.Context, lines ...*api.VolumeLine) (goOn boo
 		draft.AddVolume(line)
 	}
 	if !draft.Empty() {
-		version := uint32(warden.VolumeTransferVersion)
-		if t.request.Replaced != nil {
-			version = warden.ReplacedDataVersion
-		}
-		if err := t.checkHosts(ctx, version); err != nil {
+		if err := t.checkHosts(ctx, true); err != nil {
 			return false, err
 		}
 	}

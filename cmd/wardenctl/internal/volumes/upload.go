@@ -16,16 +16,11 @@ import (
 
 // send begins to upload the archive to the node that has sent the receipt READY.
 func (t *transfer) send(stream api.Control_RestoreVolumeClient, a *archive, ready *api.VolumeReceipt) error {
-	if !ready.AnyTar {
-		if err := t.checkOldNode(a); err != nil {
-			return err
-		}
-	}
 	to, err := age.ParseHybridRecipient(ready.Recipient)
 	if err != nil {
 		return warden.Errorf(warden.CodeInvalid, "", "the node's key is malformed")
 	}
-	content, key, err := a.encrypted(a.strip > 0 || a.compressed && !ready.AnyTar)
+	content, key, err := a.encrypted(a.strip > 0)
 	if err != nil {
 		return err
 	}

@@ -35,9 +35,6 @@ Otherwise a volume is created wherever its first task runs. Without NAME, the vo
 		Example: "  wardenctl volume create --node db1 data",
 		Args:    opt.Takes(0, 1),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			if err := d.Needs(ctx, warden.ContainersVersion, "volume create"); err != nil {
-				return err
-			}
 			if d.Remote != nil && request.Node == "" {
 				return d.NoOwnNode()
 			}
@@ -65,9 +62,6 @@ func listCommand(c *cli.Run) *cobra.Command {
 		Short:   "List volumes, and the services that use them",
 		Example: "  wardenctl volume ls\n  wardenctl volume ls --filter dangling=true --format '{{.Node}}/{{.Name}}'",
 		RunE: flags.Browsing(c, func(ctx context.Context, d *cli.Daemon, r *api.BrowseRequest, _ []string) error {
-			if err := d.Needs(ctx, warden.ContainersVersion, "volume ls"); err != nil {
-				return err
-			}
 			// Scripts pass the names on to commands that know only recorded volumes.
 			r.Claims = claims || !flags.Quiet && flags.Format == ""
 			// Managers have no filter for the zone of a volume.
@@ -120,9 +114,6 @@ func inspectCommand(c *cli.Run) *cobra.Command {
 			if node != "" {
 				r.Filters = append(r.Filters, &api.Filter{Key: "node", Values: []string{node}})
 			}
-			if err := d.Needs(ctx, warden.ContainersVersion, "volume inspect"); err != nil {
-				return nil, err
-			}
 			for line, err := range d.EachLine(ctx, r) {
 				if err != nil {
 					return nil, err
@@ -164,9 +155,6 @@ A guarded node deletes no volume for a manager. Run this command at the node's o
 				return err
 			} else if info.GetGuard() != nil {
 				return removeLocalVolumes(ctx, c, d, info, request.Node, args)
-			}
-			if err := d.Needs(ctx, warden.ContainersVersion, "volume rm"); err != nil {
-				return err
 			}
 			return c.Each(args, func(ref string) (string, error) {
 				request.Reference = ref

@@ -121,12 +121,6 @@ func (f *founding) run(ctx context.Context, d *cli.Daemon, args []string) error 
 	if err != nil {
 		return err
 	}
-	if err := d.Needs(ctx, warden.GuardVersion, "zone guard"); err != nil {
-		return err
-	}
-	if err := cmp.Or(d.NeedsIf(ctx, f.harden, hardenedVersion, "--hardened"), needsRules(ctx, d, &f.zone)); err != nil {
-		return err
-	}
 	const hint = "ask for that role. An admin can also run the command and name your key with --owner, but then becomes an owner " +
 		"and a deployer too, until you run `wardenctl zone update --owner-rm KEY --deployer-rm KEY ZONE`"
 	if err := signing.NeedsAdmin(ctx, d, "start a charter", hint); err != nil {

@@ -3,12 +3,8 @@ package zones
 import (
 	"github.com/spf13/cobra"
 
-	"warden"
 	"warden/cmd/wardenctl/internal/settings"
 )
-
-// hardenedVersion is the first apply version that has all settings of settings.Hardened.
-const hardenedVersion = max(warden.NetworksVersion, warden.LostVolumesVersion, warden.SecretEnvVersion)
 
 const hardenedHelp = `
 

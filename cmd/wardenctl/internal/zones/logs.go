@@ -1,14 +1,10 @@
 package zones
 
 import (
-	"slices"
-
 	"github.com/spf13/pflag"
 
-	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/dockerspec"
-	"warden/taskspec"
 )
 
 const logsHelp = `
@@ -18,11 +14,6 @@ Nodes can forward the output of tasks. DEST is journald, or a syslog server as t
 Each record begins with its length. For a receiver that expects a line feed after each record, write tcp+lf:// or tcp+tls+lf://.
 --log-forward sends the output of all tasks of the zone there, also of those that run already. A service can name its own
 destination with --log-driver, if the zone allows it. Nodes stop sending as soon as the zone withdraws a destination.`
-
-// addsLineFeeds reports whether the request adds a destination with line feeds.
-func addsLineFeeds(r *api.UpdateZoneRequest) bool {
-	return taskspec.UsesLineFeeds(r.GetLogForward()) || slices.ContainsFunc(r.LogDestinationsAdd, taskspec.UsesLineFeeds)
-}
 
 // warnOfFraming warns of a --log-forward with tcp://, which may come from the settings of a Docker
 // Engine.

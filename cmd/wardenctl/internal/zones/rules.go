@@ -201,36 +201,19 @@ func warnOfRules(c *cli.Run, charter *guard.Charter, next *api.CharterRules) {
 	}
 }
 
-// checkNodesKnow refuses a rule that a node of the zone is too old to read. Such a node could not
-// follow the charter beyond that entry, and a signed entry cannot be taken back.
+// checkNodesKnow refuses another task policy while a node of the zone needs an upgrade. Such a node
+// may be unable to follow the charter beyond that entry, and a signed entry cannot be taken back.
+// Signers and keys can still change, because every release reads those rules.
 func checkNodesKnow(ctx context.Context, d *cli.Daemon, zone string, old, next *api.CharterRules) error {
-	var rule, meanwhile string
-	var since uint32
-	switch was, is := old.TaskPolicy, next.TaskPolicy; {
-	case is.GetIpv6Allowed() && !was.GetIpv6Allowed():
-		rule, since = "--ipv6 allow", warden.IPv6Version
-	case is.UsesLineFeeds() && !was.UsesLineFeeds():
-		rule, since = api.LineFeedsOption, warden.NewOptionsVersion
-	case is.GetSecretEnvForbidden() && !was.GetSecretEnvForbidden():
-		rule, since, meanwhile = "--secret-env forbid", warden.SecretEnvVersion, ". They give no task a secret as a variable until then"
-	case len(is.GetProtectedServices()) > len(was.GetProtectedServices()):
-		rule, since = "a protected service", warden.ProtectedVersion
-	case is.HasLogDestinations() && !was.HasLogDestinations():
-		rule, since = "a destination of logs", warden.LogForwardVersion
-	case len(is.GetShareServers()) > 0 && len(was.GetShareServers()) == 0:
-		rule, since = "a server of shares", warden.NetworkSharesVersion
-	case is.AllowsHostMounts() && !was.AllowsHostMounts():
-		rule, since = "--host-sys or --mount-propagation", warden.HostMountsVersion
-	case is.HasEgress() && !was.HasEgress():
-		rule, since = "an egress list", warden.EgressVersion
-	default:
+	none := &api.TaskPolicy{}
+	if proto.Equal(cmp.Or(old.TaskPolicy, none), cmp.Or(next.TaskPolicy, none)) {
 		return nil
 	}
 	nodes, err := cli.Listed(ctx, d, api.Kind_KIND_NODE, false, (*api.Object).GetNode)
 	for _, n := range nodes {
-		if n.GetZone() == zone && n.GetDescription() != nil && n.GetDescription().GetApplyVersion() < since {
-			return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "node %s is too old to read a charter with %s",
-				n.GetHostname(), rule), "upgrade the zone's nodes first"+meanwhile)
+		if n.GetZone() == zone && n.NeedsUpgrade() {
+			return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "node %s may be too old to read a charter with these rules",
+				n.GetHostname()), "upgrade the zone's nodes first")
 		}
 	}
 	return err

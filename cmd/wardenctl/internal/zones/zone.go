@@ -54,9 +54,6 @@ func createCommand(c *cli.Run) *cobra.Command {
 		if proto.Size(policy) == 0 {
 			request.TaskPolicy = nil
 		}
-		if err := cmp.Or(d.NeedsIf(ctx, harden, hardenedVersion, "--hardened"), needsRules(ctx, d, request)); err != nil {
-			return err
-		}
 		if err := c.Outcome(d.Control.CreateZone(ctx, request)); err != nil {
 			return err
 		}
@@ -68,12 +65,6 @@ func createCommand(c *cli.Run) *cobra.Command {
 	settings.Zone.Flags(cmd.Flags(), request)
 	hardenedFlag(cmd, &harden)
 	return cmd
-}
-
-// needsRules refuses the settings of a new zone that the cluster's managers do not support.
-func needsRules(ctx context.Context, d *cli.Daemon, r *api.CreateZoneRequest) error {
-	return d.NeedsAll(ctx, append(settings.Zone.Needs(r),
-		cli.Feature{r.TaskPolicy.UsesLineFeeds(), warden.NewOptionsVersion, api.LineFeedsOption}))
 }
 
 func updateCommand(c *cli.Run) *cobra.Command {
@@ -104,11 +95,7 @@ a share that the egress list forbids is stopped.` +
 		Args: opt.Takes(1, 1), ValidArgsFunction: c.FirstName(api.Kind_KIND_ZONE, opt.NoFiles),
 	}
 	cmd.RunE = c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-		needs := append(settings.Zone.UpdateNeeds(&request), []cli.Feature{
-			{addsLineFeeds(&request), warden.NewOptionsVersion, api.LineFeedsOption},
-			{request.Protect != nil || len(request.Unprotect) > 0, warden.ProtectedVersion, "--protect or --unprotect"},
-		}...)
-		if err := cmp.Or(d.NeedsIf(ctx, harden, hardenedVersion, "--hardened"), confine(&request), d.NeedsAll(ctx, needs)); err != nil {
+		if err := confine(&request); err != nil {
 			return err
 		}
 		if proto.Size(&request) == 0 && rules.given() == "" {
