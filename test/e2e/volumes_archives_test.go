@@ -94,21 +94,8 @@ func TestArchivesAsPeopleMakeThem(t *testing.T) {
 	}
 }
 
-func TestArchivesOnAnOlderNode(t *testing.T) {
-	t.Parallel()
-	m := testcluster.New(t).HostOf(testcluster.Released(t, "caa155bd"), "m")
-	m.Ctl("swarm", "init")
-	sh := newArchiveShell(t, testcluster.Bin(t), m)
-	const restore = " | wardenctl volume restore --node m data -"
-	sh.says(0, "Restored", "mkdir data; seq 9 >data/rows; tar -C data -cz ."+restore)
-	sh.says(1, "older version.*cannot strip", "tar -c data"+restore+" --strip-components 1")
-	sh.says(1, "older version.*to root", "tar -c data"+restore)
-	sh.says(0, "", "cmp data/rows "+volumePath(m, "data/rows"))
-	sh.says(0, "older version.*to root.*Restored", "tar -c data | age -r $R"+restore+" -i $KEY")
-}
-
-// BenchmarkVolumesBesideRelease backs a volume up and restores it, in turns with release 0.4 and
-// with this version. Each metric is this version's speed as a share of the release's, from the
+// BenchmarkVolumesBesideRelease backs a volume up and restores it, in turns with the last release
+// and with this version. Each metric is this version's speed as a share of the release's, from the
 // median times. "pipe" is a backup without a file, and "foreign" restores the output of `tar |
 // age`.
 func BenchmarkVolumesBesideRelease(b *testing.B) {
@@ -124,7 +111,7 @@ func BenchmarkVolumesBesideRelease(b *testing.B) {
 			var shells [2]archiveShell
 			recipient, key := ageKey(b)
 			settle := "sync"
-			for i, bin := range []string{testcluster.Released(b, "caa155bd"), testcluster.Bin(b)} {
+			for i, bin := range []string{testcluster.Released(b, testcluster.LastRelease), testcluster.Bin(b)} {
 				m := c.HostOf(bin, fmt.Sprint("m", i))
 				m.Ctl("swarm", "init")
 				shells[i] = newArchiveShell(b, bin, m)
@@ -149,8 +136,8 @@ func BenchmarkVolumesBesideRelease(b *testing.B) {
 			}
 			median := func(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
 			for s, step := range steps {
-				b.Logf("%s: %.3f s with release 0.4, and %.3f s with this version", step[0], median(times[s][0]), median(times[s][1]))
-				b.ReportMetric(median(times[s][0])/median(times[s][1]), step[0]+"-of-0.4")
+				b.Logf("%s: %.3f s with the last release, and %.3f s with this version", step[0], median(times[s][0]), median(times[s][1]))
+				b.ReportMetric(median(times[s][0])/median(times[s][1]), step[0]+"-of-release")
 			}
 		})
 	}

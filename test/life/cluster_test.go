@@ -10,8 +10,6 @@ import (
 )
 
 const (
-	lastRelease = "0cce9e82"
-
 	shop  = "shop"  // the ordinary zone
 	vault = "vault" // the guarded zone
 
@@ -64,8 +62,8 @@ func (s *story) build() {
 	s.t.Helper()
 	testcluster.Need(s.t, "redis-server", "redis-cli", "ssh-keygen")
 	names := strings.Fields("m1 m2 m3 w1 w2 w3 g1 g2")
-	options := []bed.Option{bed.WithPrograms(testcluster.Released(s.t, lastRelease)), bed.WithDisk(diskSize), bed.WithArgs("--metrics", metricsPort),
-		bed.WithIPv6()}
+	options := []bed.Option{bed.WithPrograms(testcluster.Released(s.t, testcluster.LastRelease)), bed.WithDisk(diskSize),
+		bed.WithArgs("--metrics", metricsPort), bed.WithIPv6()}
 	for _, h := range s.b.Hosts(names, options...) {
 		s.all = append(s.all, &machine{Host: h, zone: map[byte]string{'w': shop, 'g': vault}[h.Name[0]]})
 	}

@@ -18,7 +18,6 @@ type usage struct {
 
 // watchUsage keeps asking each manager what the tasks use, also during all later events.
 var watchUsage = event{"watch the usage", func(s *story, _ *rand.Rand) (end func()) {
-	// With cgroup v1, a task that the last release has started may have no figure for the CPU.
 	args := []string{"service", "stats", "--no-stream", "--format", "{{.Name}} {{.Node}} {{.Memory}} {{.PIDs}}"}
 	for _, v := range services {
 		args = append(args, v.name)

@@ -8,6 +8,9 @@ import (
 	"testing"
 )
 
+// LastRelease is the commit of the last release. It is the only release that CI builds.
+const LastRelease = "0cce9e82"
+
 // Released returns the folder with the test build of a released commit. It skips the test in a copy
 // of the project that lacks the history.
 func Released(t testing.TB, commit string) string {
@@ -25,10 +28,10 @@ func Released(t testing.TB, commit string) string {
 	return bin
 }
 
-// ReleasedPackage returns the path of the Debian package of release 0.4, with its test build.
+// ReleasedPackage returns the path of the Debian package of the last release, with its test build.
 func ReleasedPackage(t testing.TB) string {
 	t.Helper()
-	return makeReleased(t, "caa155bd", "warden.deb")
+	return makeReleased(t, LastRelease, "warden.deb")
 }
 
 // makeReleased has make build a file of a release, and returns the file's path.
