@@ -267,7 +267,7 @@ func (h *Host) Patience(d time.Duration) {
 	h.callerEnv = append(h.callerEnv, "ECHO_TIMEOUT="+d.String())
 }
 
-// Pace has each of the four callers of Load wait this long between two calls, instead of 25 ms.
+// Pace has each of the four callers of Load wait this long between two calls, instead of 100 ms.
 func (h *Host) Pace(d time.Duration) { h.callerEnv = append(h.callerEnv, "ECHO_PACE="+d.String()) }
 
 // Hold opens a connection from the host and uses it. end ends it, and returns an error if it broke

@@ -289,7 +289,7 @@ func TestNetworkSurvivesRestarts(t *testing.T) {
 		held = append(held, client.Hold(address))
 	}
 	client.Patience(5 * time.Second)
-	client.Pace(50 * time.Millisecond)
+	client.Pace(200 * time.Millisecond)
 	var loads []func() bed.Load
 	for _, address := range addresses {
 		loads = append(loads, client.Load(address))

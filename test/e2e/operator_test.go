@@ -112,6 +112,7 @@ func TestNetworkWithoutManagers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	client.Pace(400 * time.Millisecond) // The load lasts for a minute.
 	var ends []func() bed.Load
 	for _, h := range w {
 		callers(t, client, "tcp", h.IP+":80", 2, client.IP)

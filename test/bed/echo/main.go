@@ -53,8 +53,9 @@ const (
 // timeout is how long a caller waits for one answer.
 var timeout = 5 * time.Second
 
-// pace is how long each caller of load waits between two calls.
-var pace = 25 * time.Millisecond
+// pace is how long each caller of load waits between two calls. A call through a tunnel costs
+// more than a millisecond of processor time.
+var pace = 100 * time.Millisecond
 
 func main() {
 	if d, err := time.ParseDuration(os.Getenv(paceVar)); err == nil {
@@ -409,13 +410,14 @@ func load(address string, done <-chan struct{}, ready func()) *result {
 	round()
 	ready()
 	var all sync.WaitGroup
-	for range callers {
+	for i := range callers {
 		all.Go(func() {
-			for {
+			// The callers take turns, so that an outage shorter than pace meets one of them.
+			for pause := pace * time.Duration(i+1) / callers; ; pause = pace {
 				select {
 				case <-done:
 					return
-				case <-time.After(pace):
+				case <-time.After(pause):
 				}
 				ask()
 			}
