@@ -50,8 +50,9 @@ func tableSetting(t testing.TB, program string) string {
 	return string(row[1])
 }
 
-// openShop returns when each server answers. The clocks of the daemons are behind by lag.
-func openShop(t testing.TB, lag time.Duration) *shop {
+// openShop returns when each server answers. The clocks of the daemons are behind by lag. The
+// client pauses between two requests to one server. Its requests take most of the processor time.
+func openShop(t testing.TB, lag, pause time.Duration) *shop {
 	testcluster.Root(t)
 	testcluster.Need(t, "redis-server", "etcd", "etcdctl", "nginx", "haproxy", "pg_ctlcluster", "javac")
 	if _, err := os.Stat(jdbcDriver); err != nil {
@@ -67,7 +68,7 @@ func openShop(t testing.TB, lag time.Duration) *shop {
 	initProdServer(t, s.m)
 	s.w.Join(s.m.Token("--zone", "prod", "worker"), s.m)
 	b.AwaitReady(s.m, 2)
-	s.deploy()
+	s.deploy(pause)
 	s.awaitWorking(shopServers...)
 	testcluster.AwaitSuccess(t, s.m, "service", "exec", "etcd", "etcdctl", "put", "greeting", "hello")
 	s.awaitAnswers(time.Now())
@@ -90,7 +91,7 @@ func (s *shop) writeFiles() {
 	}
 }
 
-func (s *shop) deploy() {
+func (s *shop) deploy(pause time.Duration) {
 	for _, args := range pageCommands(s.t, "### Programs that form a cluster") {
 		if args[0] == "service" {
 			if want := tableSetting(s.t, "etcd"); !strings.Contains(strings.Join(args, " "), want) {
@@ -100,7 +101,7 @@ func (s *shop) deploy() {
 		}
 		s.m.Ctl(args...)
 	}
-	s.sh("wardenctl stack deploy --detach --zone prod -c java.yml -c caller.yml shop")
+	s.sh(fmt.Sprintf("PAUSE=%g wardenctl stack deploy --detach --zone prod -c java.yml -c caller.yml shop", pause.Seconds()))
 	// java.yml has the table's setting if this update changes nothing.
 	const spec = "wardenctl service inspect --format '{{json .Spec}}' shop_api"
 	before := s.sh(spec)

@@ -21,7 +21,7 @@ import (
 // pass two thirds of their 72 hours at a moment that the test chooses, and none comes near its end.
 func TestProgramsFollow(t *testing.T) {
 	t.Parallel()
-	s := openShop(t, 50*time.Hour)
+	s := openShop(t, 50*time.Hour, 750*time.Millisecond)
 	all := append([]string{"once_cache"}, shopServers...)
 	reloading := []string{"shop_cache", "shop_web", "shop_api", "shop_db"}
 	s.deployReadsOnce(uselessSetting)
@@ -175,7 +175,7 @@ func (s *shop) wantNoLoss(since time.Time) {
 // client gets no answer after `identity rotate --compromised`. It reports the mean of the
 // rotations.
 func BenchmarkCompromised(b *testing.B) {
-	s, sums := openShop(b, 0), map[string]time.Duration{}
+	s, sums := openShop(b, 0, 200*time.Millisecond), map[string]time.Duration{}
 	for b.Loop() {
 		s.steal()
 		rotated := time.Now()

@@ -116,7 +116,7 @@ func (d *rotatingDatabase) redeploy() {
 	seeds := d.seeds()
 	d.m.Ctl("secret", "rotate", "--generate", "shop_admin") // A typed value has a copy elsewhere.
 	d.wantOutput("service shop_db stay, but the removal destroys the only copy of shop_admin,", "stack", "rm", "--detach=false", "shop")
-	d.deploy()
+	d.deploy(rareLogins)
 	testcluster.AwaitOutput(d.t, d.m, "login succeeded", "service", "logs", "--raw", "shop_app")
 	for _, password := range seeds[len(seeds)-2:] {
 		if _, _, code := d.m.Try("service", "exec", "shop_app", "sh", "-c", d.login, "sh", "SELECT 1", password); code == 0 {

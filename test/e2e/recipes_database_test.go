@@ -19,6 +19,13 @@ import (
 // rotations is the minimum number of changes of the password after its first value.
 const rotations = 20
 
+// The clients pause this many seconds between two logins. Each login starts several programs, and
+// costs about 50 ms of processor time.
+const (
+	steadyLogins = "0.25" // A password lasts for a second or longer.
+	rareLogins   = "3"
+)
+
 // jobLabel marks the nodes that may run the job.
 const jobLabel = "job=yes"
 
@@ -55,6 +62,7 @@ func TestDatabaseRecipes(t *testing.T) {
 			d.evictJob()
 			d.checkLogins()
 			d.checkPasswords()
+			d.slowClients()
 			d.recoverAdmin()
 			d.redeploy()
 			d.tryOptions(d)
@@ -80,7 +88,7 @@ type rotatingDatabase struct {
 	// home runs the database and the clients. jobs runs the job, and spare is there to be evicted.
 	home, jobs, spare *bed.Host
 	jobPID            string // on the host jobs
-	deploy            func()
+	deploy            func(loginPause string)
 	snapshots         []passwordSnapshot
 	// the lines of the clients and of the job, with their tasks and times
 	logged map[string]bool
@@ -109,15 +117,16 @@ func deployDatabase(t *testing.T, recipe sqlRecipe) *rotatingDatabase {
 	// constraints to the services.
 	d.m.Ctl("node", "update", "--availability", "pause", d.jobs.Name)
 	d.m.Ctl("node", "update", "--availability", "pause", d.spare.Name)
-	d.deploy = func() {
-		shell(t, d.m, folder, recipe.imageVariable+"="+image+" LOGIN_PAUSE=0.1 wardenctl stack deploy --detach --timeout 3m -c stack.yml shop")
+	d.deploy = func(loginPause string) {
+		variables := recipe.imageVariable + "=" + image + " LOGIN_PAUSE=" + loginPause
+		shell(t, d.m, folder, variables+" wardenctl stack deploy --detach --timeout 3m -c stack.yml shop")
 	}
-	d.deploy()
+	d.deploy(steadyLogins)
 	d.m.Ctl("service", "update", "--detach", "--constraint-add", "node.hostname=="+d.home.Name, "shop_app")
 	d.m.Ctl("service", "update", "--detach", "--constraint-add", "node.labels.job==yes", "shop_rotate")
 	d.m.Ctl("service", "create", "--detach", "--name", "in-place", "--constraint", "node.hostname=="+d.home.Name, "--network", "shop_back",
 		"--secret", "source=shop_"+d.made+",target="+d.made+",on-change=none", "--config", "source=shop_client.sh,target=/client.sh",
-		"--env", "PAUSE=0.1", "--entrypoint", "bash", image, "/client.sh")
+		"--env", "PAUSE="+steadyLogins, "--entrypoint", "bash", image, "/client.sh")
 	d.m.Ctl("node", "update", "--availability", "active", "--label-add", jobLabel, d.jobs.Name)
 	d.m.Ctl("node", "update", "--availability", "active", d.spare.Name)
 	for _, client := range []string{"shop_app", "in-place"} {
@@ -368,6 +377,13 @@ func (d *rotatingDatabase) checkLogins() {
 	}
 	if tasks := strings.Fields(d.m.Ctl("service", "ps", "--quiet", "in-place")); len(tasks) != 1 {
 		d.t.Errorf("the client that gets the file in place has had the tasks %s, want one", tasks)
+	}
+}
+
+// slowClients makes the clients log in rarely. No later step counts their logins.
+func (d *rotatingDatabase) slowClients() {
+	for _, client := range []string{"shop_app", "in-place"} {
+		d.m.Ctl("service", "update", "--detach=false", shortMonitor, "--env-add", "PAUSE="+rareLogins, client)
 	}
 }
 

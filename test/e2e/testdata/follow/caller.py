@@ -1,6 +1,6 @@
 """The client of TestProgramsFollow. It runs in a task, and reads its identity for each request.
 
-caller.py load              calls each service by its name without end, and prints a line per request
+caller.py load PAUSE        calls each service by its name every PAUSE seconds, and prints a line per request
 caller.py tasks SERVICE...  calls each task of the services once, and prints the certificate it serves
 caller.py thief SERVICE...  the same, with the certificate and the key from the standard input
 
@@ -10,7 +10,6 @@ repeated here. Under load, a request to etcd is one run of `etcdctl get`, which 
 import contextlib, os, pathlib, socket, ssl, struct, subprocess, sys, threading, time
 
 PATIENCE = 60  # in seconds; a slow answer on a busy machine is no loss
-PAUSE = 0.2  # between two requests to one service
 
 GET = b"GET / HTTP/1.0\r\n\r\n"
 LOGIN = b"\0\3\0\0user\0app\0database\0postgres\0\0"
@@ -83,7 +82,7 @@ def etcd_get():
         raise Refused(done.stderr)
 
 
-def load(service):
+def load(service, pause):
     while True:
         try:
             etcd_get() if service == "etcd" else request(service, host_name(service))
@@ -91,7 +90,7 @@ def load(service):
         except (OSError, Refused) as error:
             outcome = repr(error)
         os.write(1, f"{service} {time.time_ns()} {outcome}\n".encode())
-        time.sleep(PAUSE)
+        time.sleep(pause)
 
 
 def call_tasks(services, stolen=None):
@@ -109,6 +108,6 @@ def call_tasks(services, stolen=None):
 
 if sys.argv[1] == "load":
     for name in SERVICES.keys() - {"once_cache"}:
-        threading.Thread(target=load, args=[name]).start()
+        threading.Thread(target=load, args=[name, float(sys.argv[2])]).start()
 else:
     call_tasks(sys.argv[2:], sys.stdin.buffer.read() if sys.argv[1] == "thief" else None)

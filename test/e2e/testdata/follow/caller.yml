@@ -4,7 +4,7 @@ services:
   api:
     deploy: {replicas: 2}
   app:
-    command: /usr/bin/python3 /caller.py load
+    command: /usr/bin/python3 /caller.py load ${PAUSE}
     networks: [default, kv]
     configs: [caller.py, Login.class]
 configs:
