@@ -38,7 +38,7 @@ func awaitRollouts(t *testing.T, m *testcluster.Host) {
 	}
 	defer conn.Close()
 	ongoing := func(o *api.Object) bool { return o.GetService().GetUpdateStatus().GetEndedNs() == 0 }
-	testcluster.Until(t, "the end of the rollouts", func() bool {
+	testcluster.AwaitTrue(t, "the end of the rollouts", func() bool {
 		reply, err := api.NewControlClient(conn).List(t.Context(), &api.ListRequest{Kind: api.Kind_KIND_SERVICE})
 		return err == nil && !slices.ContainsFunc(reply.GetObjects(), ongoing)
 	})
@@ -173,8 +173,8 @@ func TestLockedManagerAdvice(t *testing.T) {
 			return strings.Contains(status, text)
 		}
 	}
-	testcluster.Until(t, "the advice for a stolen host", says("node rm --compromised"))
-	testcluster.Until(t, "the unreachable manager", says("unreachable: m3"))
+	testcluster.AwaitTrue(t, "the advice for a stolen host", says("node rm --compromised"))
+	testcluster.AwaitTrue(t, "the unreachable manager", says("unreachable: m3"))
 	if regexp.MustCompile(`Unreachable +unlocked`).MatchString(status) {
 		t.Errorf("status = %s, want m3 not to be called unlocked", status)
 	}
@@ -182,7 +182,7 @@ func TestLockedManagerAdvice(t *testing.T) {
 	advice := []string{status, notes}
 	m2.Kill()
 	m2.Start()
-	testcluster.Until(t, "the advice for a lost majority", says("warden recover"))
+	testcluster.AwaitTrue(t, "the advice for a lost majority", says("warden recover"))
 	for _, text := range append(advice, status) {
 		if got := strings.Join(firstCommand(t, text, ""), " "); got != "swarm unlock" {
 			t.Errorf("the first command of %s = %q, want swarm unlock", text, got)

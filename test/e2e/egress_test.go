@@ -72,7 +72,7 @@ func TestEgressList(t *testing.T) {
 	m.Ctl("zone", "update", "--egress-add", client.At(bed.IPv6, 5432), "default")
 	wantSaid(t, m, 0, "does not bind the running tasks of service agent", "zone update --egress listed default")
 	awaitPorts(t, task, client, 5432, 22)
-	testcluster.Until(t, "the open connections are cut", func() bool {
+	testcluster.AwaitTrue(t, "the open connections are cut", func() bool {
 		return !establishedSSH.MatchString(m.Ctl("service", "exec", "web", "cat", "/proc/net/tcp", "/proc/net/tcp6"))
 	})
 	wantSaid(t, m, 1, "no entry allows it", "network check web "+ssh)

@@ -132,7 +132,7 @@ func TestLogsOutliveTheirNode(t *testing.T) {
 	testcluster.AwaitOutput(t, m, `hello\n`, "service", "logs", "container")
 	m.Ctl("service", "rm", "process", "container")
 	for _, h := range []*bed.Host{w, m} {
-		testcluster.Until(t, "the task has ended", func() bool { _, err := h.Run("pgrep", "-f", "echo b[y]e"); return err != nil })
+		testcluster.AwaitTrue(t, "the task has ended", func() bool { _, err := h.Run("pgrep", "-f", "echo b[y]e"); return err != nil })
 	}
 	restart()
 	sh(m, startRsyslog)

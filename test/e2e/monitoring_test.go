@@ -133,7 +133,7 @@ func TestMetricsWithNames(t *testing.T) {
 		"warden_service_memory_kills_total{hog}": 1, "warden_service_restarts_total{hog}": 0, "warden_service_restarts_total{web}": 0}
 	await(0, counts)
 	m.Ctl("service", "scale", "--detach", "crash=0", "hog=0")
-	testcluster.Until(t, "the ended tasks are gone", func() bool { return m.Line("service", "ps", "-q", "crash", "hog") == "" })
+	testcluster.AwaitTrue(t, "the ended tasks are gone", func() bool { return m.Line("service", "ps", "-q", "crash", "hog") == "" })
 	p := await(0, map[string]float64{"warden_service_ready_tasks{web}": 2, "warden_service_wanted_tasks{web}": 2,
 		"warden_service_wanted_tasks{once}": 0, "warden_usage_missing{w1}": 0, "warden_task_memory_limit_bytes{web}": 64 << 20})
 	if strings.Contains(string(p), "hidden") {
@@ -151,7 +151,7 @@ func TestMetricsWithNames(t *testing.T) {
 	c.w[0].Signal(syscall.SIGCONT)
 
 	testcluster.AwaitSuccess(t, c.m[next], "operator", "rm", "prometheus")
-	testcluster.Until(t, "the removed operator is refused", func() bool {
+	testcluster.AwaitTrue(t, "the removed operator is refused", func() bool {
 		_, err := c.names(next)
 		return err != nil && strings.Contains(err.Error(), "403")
 	})

@@ -116,7 +116,7 @@ func TestOIDC(t *testing.T) {
 	p.Fail(http.NotFound)
 	m.Stop()
 	m.Start()
-	testcluster.Until(t, "status names the issuer", func() bool {
+	testcluster.AwaitTrue(t, "status names the issuer", func() bool {
 		out, stderr, _ := m.Try("status")
 		return strings.Contains(out+stderr, "OIDC issuer forge: this manager cannot fetch its keys")
 	})

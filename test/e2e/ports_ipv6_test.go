@@ -68,7 +68,7 @@ func TestPortsOfTheHostOverIPv6(t *testing.T) {
 		out, stderr, _ := m.Try("network", "check")
 		return strings.Contains(out+stderr, "2200/tcp at all IPv6 addresses")
 	}
-	testcluster.Until(t, "the node names the program's place", isNoted)
+	testcluster.AwaitTrue(t, "the node names the program's place", isNoted)
 
 	// After restarts, each program still has its port, and each task still has IPv6.
 	sshd.Close()
@@ -78,9 +78,9 @@ func TestPortsOfTheHostOverIPv6(t *testing.T) {
 	before := version()
 	m.Stop()
 	m.Start()
-	testcluster.Until(t, "the node names the place again", isNoted)
+	testcluster.AwaitTrue(t, "the node names the place again", isNoted)
 	m.KillPart("internal-network")
-	testcluster.Until(t, "the node names the place again", isNoted)
+	testcluster.AwaitTrue(t, "the node names the place again", isNoted)
 	answers(bed.IPv6, free)
 	if a, err := client.Call("tcp", m.At(bed.IPv6, everywhere)); err == nil {
 		t.Errorf("%s answers in place of the program", a.Server)

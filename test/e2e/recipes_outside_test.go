@@ -107,7 +107,7 @@ func (s *outsideStory) secret(t *testing.T, name, column string) string {
 func (s *outsideStory) awaitSuccesses(t *testing.T, job string, n int) {
 	t.Helper()
 	seen := map[string]bool{}
-	testcluster.Until(t, "rounds of "+job, func() bool {
+	testcluster.AwaitTrue(t, "rounds of "+job, func() bool {
 		seen[s.ctl(t, "service", "inspect", "--format", "{{.Rounds.SucceededAt}}", job)] = true
 		return len(seen) > n
 	})
@@ -273,7 +273,7 @@ func (s *outsideStory) acme(t *testing.T) {
 	defer stop()
 	load.Go(func() {
 		requests := 0
-		for tick := time.Tick(10 * time.Millisecond); ctx.Err() == nil; <-tick {
+		for tick := time.Tick(loadPause); ctx.Err() == nil; <-tick {
 			if requests++; !t.Failed() {
 				if err := ask(); err != nil {
 					t.Errorf("request %d has failed: %v", requests, err)
@@ -405,8 +405,8 @@ func (s *outsideStory) store(t *testing.T) {
 	has("second", "2")
 
 	set(http.StatusForbidden, "the page of a refusal")
-	testcluster.Until(t, "status reports the job", reported)
-	testcluster.Until(t, "the job's log has the refusal", func() bool {
+	testcluster.AwaitTrue(t, "status reports the job", reported)
+	testcluster.AwaitTrue(t, "the job's log has the refusal", func() bool {
 		_, stderr, _ := s.m.Try("service", "logs", "shop_copy")
 		return strings.Contains(stderr, "the status 403")
 	})

@@ -31,7 +31,7 @@ func TestAWorkerMissesTheReplacementOfAllManagers(t *testing.T) {
 	w.Start()
 	advice := func(h *testcluster.Host, marker string) (command []string) {
 		t.Helper()
-		testcluster.Until(t, h.Name+" says: "+marker, func() bool {
+		testcluster.AwaitTrue(t, h.Name+" says: "+marker, func() bool {
 			stdout, stderr, _ := h.Try("status")
 			if strings.Contains(stdout+stderr, marker) {
 				command = firstCommand(t, stdout+stderr, marker)

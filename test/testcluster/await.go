@@ -24,9 +24,21 @@ func Await(t testing.TB, limit time.Duration, ask func() error) {
 }
 
 // Until waits until a condition holds that is cheap to check. After two minutes it fails the test.
+// It checks a hundred times a second, so use [AwaitTrue] for a condition that runs a command.
 func Until(t testing.TB, what string, holds func() bool) {
 	t.Helper()
-	err := Poll(2*time.Minute, 10*time.Millisecond, func() error {
+	awaitTrue(t, 10*time.Millisecond, what, holds)
+}
+
+// AwaitTrue is like Until, but its pauses grow as those of [Await] do.
+func AwaitTrue(t testing.TB, what string, holds func() bool) {
+	t.Helper()
+	awaitTrue(t, time.Second, what, holds)
+}
+
+func awaitTrue(t testing.TB, maxPause time.Duration, what string, holds func() bool) {
+	t.Helper()
+	err := Poll(2*time.Minute, maxPause, func() error {
 		if holds() {
 			return nil
 		}

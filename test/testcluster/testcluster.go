@@ -28,6 +28,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -362,6 +363,9 @@ func written(path string) ([]byte, error) {
 // could remain.
 func (c *Cluster) searchMount(root string) {
 	_ = filepath.WalkDir(root, func(path string, d os.DirEntry, err error) error {
+		if err == nil && d.IsDir() && isCgroup(path) {
+			return fs.SkipDir
+		}
 		if err != nil || !d.Type().IsRegular() {
 			return nil // gone meanwhile
 		}
@@ -374,6 +378,13 @@ func (c *Cluster) searchMount(root string) {
 		}
 		return nil
 	})
+}
+
+// isCgroup reports whether a folder is a cgroup. With cgroups v1, the hierarchies are mounted on a
+// tmpfs. They have thousands of files, and none can store a secret.
+func isCgroup(dir string) bool {
+	var stat unix.Statfs_t
+	return unix.Statfs(dir, &stat) == nil && (stat.Type == unix.CGROUP_SUPER_MAGIC || stat.Type == unix.CGROUP2_SUPER_MAGIC)
 }
 
 // Line returns the trimmed output of Ctl.
