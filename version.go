@@ -73,14 +73,8 @@ const (
 	DataPathVersion = 5
 	// ResetTimeVersion lets operators set the cluster's time back.
 	ResetTimeVersion = 5
-	// HandoverVersion keeps a task that must leave its node running until its successor is ready.
-	HandoverVersion = 5
 	// FallbackVersion lets an update return to a spec that has not yet run for long.
 	FallbackVersion = 5
-	// GatewayVersion lets a host entry of a task stand for the task's node.
-	GatewayVersion = 5
-	// SilentPortsVersion lets a task's status list the published ports on which nothing listens.
-	SilentPortsVersion = 5
 	// OutsidersVersion adds the features that programs outside the cluster need: stored revocation
 	// lists, the CAs above the root, DNS names in leaves, and directory-name constraints.
 	OutsidersVersion = 5
@@ -94,10 +88,6 @@ const (
 	// PrivilegesVersion lets a zone allow set-uid programs, and makes SYS_CHROOT a standard
 	// capability.
 	PrivilegesVersion = 6
-	// ExecVersion lets operators run commands in tasks, and lets a zone forbid that.
-	ExecVersion = 6
-	// PeerNamesVersion makes single tasks, and tasks that are not ready, resolvable by name.
-	PeerNamesVersion = 6
 	// CapitalsVersion allows capital letters in the names of services, aliases, networks, secrets
 	// and configs.
 	CapitalsVersion = 6
@@ -113,8 +103,6 @@ const (
 	// DockerFieldsVersion stores the fields of Docker's API that have no effect in Warden, so that
 	// Docker's clients get them back.
 	DockerFieldsVersion = 8
-	// NoNewPrivilegesVersion lets a service opt out of the set-uid programs that its zone allows.
-	NoNewPrivilegesVersion = 8
 	// DockerTLSVersion adds the API CA, and binds the subjects of other CAs to operators.
 	DockerTLSVersion = 8
 	// ReadAPIVersion lets a zone give its tasks a read-only API in place of the engine's socket.
@@ -157,18 +145,9 @@ const (
 	// RestoredExposuresVersion lets a restore add the exposures that followed the backup, and note
 	// in a tombstone that the node became a manager after the backup.
 	RestoredExposuresVersion = 13
-	// LogsUntilVersion lets a reader of logs name the end of a period.
-	LogsUntilVersion = 13
-	// CopyVersion lets operators copy the files of a task, and list its processes.
-	CopyVersion = 13
-	// DisksVersion lets a node report that its disk is short of space.
-	DisksVersion = 13
 	// LostVolumesVersion records that a task has lost its volume, and lets nodes name the volumes
 	// that they have.
 	LostVolumesVersion = 13
-	// PruneVersionsVersion removes the oldest unused version of a secret or config to make room for
-	// a new one.
-	PruneVersionsVersion = 13
 	// AsPostedVersion stores what Docker's API needs to return objects as they were posted. It
 	// records whether a spec had a label for zones, and whether an update changed nothing. It also
 	// stores the command that an image supplies, and ForceRotate.
@@ -178,8 +157,6 @@ const (
 	AuthorsVersion = 13
 	// ZoneLoginsVersion keeps one login for each registry and zone.
 	ZoneLoginsVersion = 13
-	// OvertimeVersion records how long the leaders have waited after the deadline of a rotation.
-	OvertimeVersion = 13
 	// WithholdVersion keeps tokens and keys that were pasted into a name out of the audit log.
 	WithholdVersion = 13
 	// SharesRequiredVersion lets a cluster require shares of the unlock key, and records when the
@@ -188,10 +165,6 @@ const (
 	// ManagerPortsVersion checks the ports and routes of a manager from both sides: when a service
 	// or network changes, and when a manager enters a zone.
 	ManagerPortsVersion = 13
-	// CharterPastVersion records what a guarded zone's chain does not show: which nodes were
-	// removed before the zone got the chain's first key, and which entries came before the resume
-	// of a restored cluster.
-	CharterPastVersion = 13
 	// RoundsVersion adds jobs that have a schedule or make secrets, generated secrets that rotate
 	// by themselves, and the expiry of a certificate in a secret.
 	RoundsVersion = 13
@@ -211,8 +184,6 @@ const (
 	QuotasVersion = 13
 	// CountsVersion counts the restarts and the memory kills of each service.
 	CountsVersion = 13
-	// SubsetsVersion gives each node a subset of the tasks behind the ports of a large service.
-	SubsetsVersion = 13
 	// PortRangesVersion lets a service name the range from which the cluster chooses a port.
 	PortRangesVersion = 13
 	// NetworkSharesVersion adds volumes on NFS and CIFS servers, and the servers that a zone
@@ -226,8 +197,6 @@ const (
 	EgressVersion = 13
 	// NetworkMTUVersion makes Docker's MTU option count for the networks that are created with it.
 	NetworkMTUVersion = 13
-	// EarlyPeersVersion lets the tasks of a service find each other before they are ready.
-	EarlyPeersVersion = 13
 	// HostMountsVersion lets a zone allow the node's /sys at /sys, and mounts that propagate.
 	HostMountsVersion = 13
 
@@ -260,9 +229,6 @@ const (
 	JobLimitsVersion = 14
 	// DeployOnManagersVersion lets a zone allow deployers beside managers that run tasks.
 	DeployOnManagersVersion = 14
-	// ClusterFileVersion lets a change of a zone, an issuer or an operator name the version that it
-	// is based on, and lets an admin try such changes first.
-	ClusterFileVersion = 14
 
 	// FingerprintsVersion recognises a stolen value by its content, and records that a stack's
 	// secret or config was rotated by hand.
@@ -283,8 +249,6 @@ const (
 	ReloadVersion = 15
 	// ExclusiveVersion adds exclusive services and their leases.
 	ExclusiveVersion = 15
-	// ManagerPinVersion lets an operator name a new manager to a node by the pin of its key.
-	ManagerPinVersion = 15
 	// RetryTasksVersion lets a deploy end the restart delays of failing tasks.
 	RetryTasksVersion = 15
 	// PullVersion lets a node pull the new image of an update before the old task stops.

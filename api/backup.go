@@ -30,8 +30,6 @@ func (c *Cluster) CheckBackupReady() error {
 		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "this manager has not loaded the cluster's state yet"),
 			"try again when `wardenctl status` shows a leader; if the other managers are lost, use `warden recover`, "+
 				"which loses the changes that this manager lacks")
-	case c.ApplyVersion < warden.BackupVersion:
-		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "backups become available when all managers are upgraded"), "`wardenctl status` names the managers that are left")
 	case len(c.BackupRecipients) == 0:
 		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "the cluster has no backup key"), "an admin can make one with `wardenctl backup key`")
 	}

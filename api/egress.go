@@ -80,7 +80,7 @@ func (p *TaskPolicy) checkBridge(spec, had *TaskSpec) error {
 		"use Warden's own network bridge instead: give `--network bridge`, or `--network-add bridge` in an update")
 }
 
-// ChangesEgress reports whether the request has a field that needs warden.EgressVersion.
+// ChangesEgress reports whether the request has a field of the egress list.
 func (r *UpdateZoneRequest) ChangesEgress() bool {
 	return r.EgressListed != nil || len(r.EgressAdd)+len(r.EgressRemove) > 0
 }

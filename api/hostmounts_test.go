@@ -28,7 +28,7 @@ func TestHostMounts(t *testing.T) {
 		valid := func(version uint32) bool {
 			return taskspec.Check(spec.Values(version)) == nil && taskspec.CheckAsked(spec.Values(version), nil) == nil
 		}
-		if !valid(now) || valid(before) || !spec.HasHostMounts() {
+		if !valid(now) || valid(before) {
 			t.Errorf("%v is valid: %t, and under older managers: %t; want true and false", c.mount, valid(now), valid(before))
 		}
 		old := cmp.Or(taskspec.Check(spec.Values(before)), taskspec.CheckAsked(spec.Values(before), nil))

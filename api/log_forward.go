@@ -48,7 +48,10 @@ func (l *LogForward) Options() map[string]string {
 	return options
 }
 
-// HasLogDestinations reports whether the policy has a setting that needs warden.LogForwardVersion.
+// LineFeedsOption names the destinations with line feeds in the refusals of older rules.
+const LineFeedsOption = "+lf in a destination of logs"
+
+// HasLogDestinations reports whether the policy names a destination of logs.
 func (p *TaskPolicy) HasLogDestinations() bool {
 	return p.GetLogForward() != "" || len(p.GetLogDestinations()) > 0
 }

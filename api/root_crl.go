@@ -25,9 +25,9 @@ func (r *RotateCARequest) Amends(c *Cluster) bool {
 
 // RootCRLTrouble returns a message that says why the stored revocation list of an offline root must
 // be signed again, and how to sign it. It returns "" if the list is complete and valid for 30 more
-// days, or if the cluster cannot store a list.
+// days, or if the root is not offline.
 func (c *Cluster) RootCRLTrouble(now time.Time) string {
-	if c.GetRootPlace() != RootPlace_ROOT_PLACE_FILE || c.GetApplyVersion() < warden.OutsidersVersion {
+	if c.GetRootPlace() != RootPlace_ROOT_PLACE_FILE {
 		return ""
 	}
 	var trouble string

@@ -93,11 +93,6 @@ func (p *TaskPolicy) AllowsHostMounts() bool {
 	return p.GetHostSysAllowed() || p.GetPropagationAllowed()
 }
 
-// HasHostMounts reports whether the spec has a mount that needs warden.HostMountsVersion.
-func (s *TaskSpec) HasHostMounts() bool {
-	return slices.ContainsFunc(s.mounts(), func(m taskspec.Mount) bool { return m.IsHostSys() || m.Propagates() })
-}
-
 func (p *TaskPolicy) checkHostMounts(spec, had *TaskSpec) error {
 	if had.GetZone() != spec.GetZone() {
 		had = nil
@@ -147,19 +142,4 @@ func (p *TaskPolicy) GivesEngine(spec *TaskSpec) bool {
 // program returns the parts of the spec that a TaskPolicy checks.
 func (s *TaskSpec) program() taskspec.Program {
 	return taskspec.Program{Image: s.GetImage(), Container: s.container(), Mounts: s.mounts()}
-}
-
-// newCapability returns a capability that the spec adds and that a node before
-// warden.PrivilegesVersion would refuse or ignore, or "" if there is none. A service of the first
-// edition that adds SYS_CHROOT keeps running on such nodes.
-func (s *TaskSpec) newCapability() string {
-	added := s.GetContainer().GetCapabilityAdd()
-	onHost := s.GetImage() == warden.HostImage
-	switch {
-	case slices.Contains(added, "SYS_CHROOT") && (onHost || s.GetEdition() >= warden.PrivilegesVersion):
-		return "SYS_CHROOT"
-	case slices.Contains(added, "NET_RAW") && onHost:
-		return "NET_RAW"
-	}
-	return ""
 }

@@ -64,7 +64,7 @@ func TestMistakesInTemplatesAreFoundEarly(t *testing.T) {
 	refused("CreateService", service, warden.CodeInvalid, `config "conf": line 1`, "no secret with this target")
 	service.Spec.Task.Secrets = []*api.SecretReference{{SecretName: "db", Target: "pw", Templated: true}}
 	do[*api.ChangeReply](t, w.Server, "CreateService", service)
-	if s := w.store.View().ServiceByName("web").Spec.Task; !s.Configs[0].Templated || s.Secrets[0].Templated || s.Templates || s.NewSetting() == "" || s.ServiceLabels["tier"] != "gold" {
+	if s := w.store.View().ServiceByName("web").Spec.Task; !s.Configs[0].Templated || s.Secrets[0].Templated || s.Templates || s.ServiceLabels["tier"] != "gold" {
 		t.Errorf("the manager stored %v, want only the config marked as a template, and the labels", s)
 	}
 

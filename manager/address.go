@@ -31,7 +31,7 @@ func (m *Manager) keepAddress(ctx context.Context) error {
 		case <-tick.C:
 		}
 		n := m.store.View().Node(m.cfg.NodeID)
-		if !m.lease.Ready() || n.EffectiveRole() != api.Role_ROLE_MANAGER || n.Address == "" || awaitsRaise(m.store.View()) {
+		if !m.lease.Ready() || n.EffectiveRole() != api.Role_ROLE_MANAGER || n.Address == "" || store.Paused(m.store.View()) != nil {
 			continue
 		}
 		next := m.cfg.Address(n.Address)

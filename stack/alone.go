@@ -76,7 +76,7 @@ func (p *planner) checkAlone() {
 		if !s.refusedBefore("") {
 			p.refuseIf(&s.declared.Origin, "", specrule.Check(s.spec, values, time.Now()))
 		}
-		for _, text := range specrule.WriterWarnings(s.spec, nil, warden.ApplyVersion) {
+		for _, text := range specrule.WriterWarnings(s.spec, nil) {
 			p.report(&s.declared.Origin, "", "", text, "")
 		}
 	}

@@ -182,18 +182,6 @@ func (c Container) Capabilities() []string {
 // the host manages the network and that system calls are filtered.
 var namespaced = []string{"CHOWN", "DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER", "FSETID", "KILL", "SETGID", "SETUID", "SETPCAP", "NET_BIND_SERVICE", "IPC_OWNER", "SETFCAP"}
 
-// NodeCapability returns a capability that the program asks for and that a node before
-// warden.PrivilegesVersion grants only with a Docker Engine, or "" if there is none. For newer
-// nodes, see EngineCapability.
-func (c Container) NodeCapability() string {
-	for _, name := range c.required() {
-		if !slices.Contains(namespaced, name) {
-			return name
-		}
-	}
-	return ""
-}
-
 // Bounds of a container.
 const (
 	wordMax    = 255  // bytes of a name, a user, a folder, an option

@@ -41,9 +41,6 @@ func TestChrootFollowsZone(t *testing.T) {
 			t.Errorf("%s: Grant() has SYS_CHROOT = %t, want %t", name, got, c.chroots)
 		}
 	}
-	if got := newest.NodeCapability(); got != "" {
-		t.Errorf("NodeCapability() of a new service = %q, which keeps it off older nodes", got)
-	}
 }
 
 func TestRunsSetuid(t *testing.T) {

@@ -217,9 +217,9 @@ func (s Share) AsksForChannels() bool {
 	return several || cmp.Or(s.Options["max_channels"], "1") != "1"
 }
 
-// NewShareOption names the first option of a valid share that needs warden.NewOptionsVersion, or
+// newShareOption names the first option of a valid share that needs warden.NewOptionsVersion, or
 // returns "".
-func NewShareOption(mounts []Mount) string {
+func newShareOption(mounts []Mount) string {
 	for _, m := range mounts {
 		if !m.IsShare() {
 			continue
@@ -239,7 +239,7 @@ func checkShareVersion(mounts []Mount, applyVersion uint32) error {
 	if applyVersion >= warden.NewOptionsVersion {
 		return nil
 	}
-	if option := NewShareOption(mounts); option != "" {
+	if option := newShareOption(mounts); option != "" {
 		return warden.Hint(invalid("older managers do not support %s", option),
 			"upgrade all managers first: `wardenctl status` names the others")
 	}

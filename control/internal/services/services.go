@@ -193,7 +193,7 @@ func ScaleService(ctx context.Context, s *core.Call, r *api.ScaleServiceRequest)
 			c.Already = now.Meta
 		}
 		c.Ops = []*api.Operation{store.Put(sv, now.Meta.Version)}
-		c.Warnings = append(renewal.Suspension(now, sv, time.Now()), specrule.WriterWarnings(sv.Spec, now.Spec, v.ApplyVersion())...)
+		c.Warnings = append(renewal.Suspension(now, sv, time.Now()), specrule.WriterWarnings(sv.Spec, now.Spec)...)
 		return c, nil
 	})
 }
@@ -281,7 +281,7 @@ func addWarnings(s *core.Call, before *store.View, reply **api.ChangeReply) {
 		r.Warnings = slices.Concat(r.Warnings, secrets.StolenPins(v, v.Service(r.Id)), volumes.ElsewhereWarnings(before, v.Service(r.Id)),
 			lostWriters(s, v.PresentByService(r.Id)),
 			renewal.Suspension(before.Service(r.Id), v.Service(r.Id), time.Now()),
-			specrule.WriterWarnings(v.Service(r.Id).GetSpec(), before.Service(r.Id).GetSpec(), v.ApplyVersion()),
+			specrule.WriterWarnings(v.Service(r.Id).GetSpec(), before.Service(r.Id).GetSpec()),
 			audienceWarnings(v.Cluster(), v.Service(r.Id).GetSpec(), before.Service(r.Id).GetSpec()),
 			socketWarnings(v, v.Service(r.Id).GetSpec().GetName(), v.Service(r.Id).GetSpec().GetTask(), before.Service(r.Id).GetSpec().GetTask()))
 	}

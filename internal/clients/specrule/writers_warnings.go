@@ -17,7 +17,7 @@ const steadyLease = 30 * time.Second
 // WriterWarnings returns the warnings about a service's new spec. had is the former spec, or nil.
 // The warning of two writers is repeated until the service says what it wants. No setting ends the
 // other warnings, so only the change that causes them gets them.
-func WriterWarnings(spec, had *api.ServiceSpec, _ uint32) []string {
+func WriterWarnings(spec, had *api.ServiceSpec) []string {
 	if folder, why := TwoWriters(spec); folder != "" {
 		return []string{fmt.Sprintf("service %s can get two writers on %s, because %s. %s", spec.GetName(), folder, why, WaysOut(spec))}
 	}

@@ -9,15 +9,6 @@ type Obstacle struct {
 	Remedy string
 }
 
-// ObstacleAt is like ObstacleOf for the node's report, but also knows that an older node gives its
-// tasks no IPv6.
-func ObstacleAt(n *api.Node) Obstacle {
-	if n.NeedsUpgrade() {
-		return Obstacle{"old-node", "the node runs an older release", "upgrade it"}
-	}
-	return ObstacleOf(Of(n))
-}
-
 // ObstacleOf returns the obstacle in a report. It returns the zero value if there is none.
 func ObstacleOf(f *api.HostFamilies) Obstacle {
 	switch f.GetObstacle() {

@@ -21,7 +21,7 @@ func TestNewer(t *testing.T) {
 		Container: &api.Container{NoNewPrivileges: true, Stdin: api.Stdin_STDIN_OPEN},
 	}}
 	for version, want := range map[uint32]string{
-		0: "no_new_privileges stdin identity", warden.NoNewPrivilegesVersion: "stdin identity", warden.IdentityVersion: "",
+		0: "no_new_privileges stdin identity", warden.DockerFieldsVersion: "stdin identity", warden.IdentityVersion: "",
 	} {
 		var got []string
 		for _, f := range fieldrule.Newer(spec, version) {
