@@ -6,8 +6,8 @@ require (
 	filippo.io/age v1.4.0
 	github.com/Microsoft/go-winio v0.6.4
 	github.com/anishathalye/porcupine v1.3.1
-	github.com/chromedp/cdproto v0.162.8
-	github.com/chromedp/chromedp v0.25.0
+	github.com/chromedp/cdproto v0.162.11
+	github.com/chromedp/chromedp v0.25.3
 	github.com/cloudflare/circl v1.7.0
 	github.com/compose-spec/compose-go/v2 v2.18.0
 	github.com/containerd/errdefs v1.0.0
@@ -19,10 +19,10 @@ require (
 	github.com/google/btree v1.1.3
 	github.com/google/go-containerregistry v0.22.1
 	github.com/google/go-tpm v0.9.8
-	github.com/google/nftables v0.3.0
+	github.com/google/nftables v0.4.0
 	github.com/hashicorp/go-hclog v1.6.3
 	github.com/hashicorp/raft v1.8.0
-	github.com/hiddeco/sshsig v0.2.0
+	github.com/hiddeco/sshsig v0.6.0
 	github.com/klauspost/compress v1.21.1
 	github.com/mdlayher/netlink v1.11.2
 	github.com/miekg/dns v1.1.76
