@@ -61,9 +61,9 @@ func settingsOf(t *api.TaskSpec) (all []setting) {
 	return all
 }
 
-// completeTemplates sets t.Templates only if a placeholder needs it, because the field keeps a
-// service off older nodes. An update that changes none of the settings keeps the field even without
-// a placeholder, because clearing the field would replace the tasks.
+// completeTemplates sets t.Templates only if a placeholder needs it, as stored specs and signed
+// orders do. An update that changes none of the settings keeps the field even without a
+// placeholder, because clearing the field would replace the tasks.
 //
 // The current spec may have placeholders that its tasks get as plain text, because it is older than
 // Templates. They stay plain text until an update changes their own setting. If the update needs

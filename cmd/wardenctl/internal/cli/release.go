@@ -21,12 +21,13 @@ func (d *Daemon) checkRelease(applyVersion uint32) error {
 		return nil
 	}
 	release := releases.Of(applyVersion)
-	who, upgrade := "the daemon", "install the package of release "+releases.Number+" on its host, and restart the daemon"
+	who, where := "the daemon", "on its host, and restart the daemon"
 	if d.Remote != nil {
-		who, upgrade = "a manager of context "+d.Context, "install the package of release "+releases.Number+" on all managers, and restart their daemons"
+		who, where = "a manager of context "+d.Context, "on all managers, and restart their daemons"
 	}
-	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "%s runs release %s, but this wardenctl needs %s or newer",
-		who, release, releases.Of(warden.OldestVersion)), upgrade+"; or use the wardenctl of release "+release)
+	err := warden.Errorf(warden.CodeUnsupported, "", "%s runs release %s, but this wardenctl needs %s or newer",
+		who, release, releases.Of(warden.OldestVersion))
+	return warden.Hint(err, "install the package of release "+releases.Number+" "+where+"; or use the wardenctl of release "+release)
 }
 
 // managerVersion returns the apply version of a context's manager. Each connection begins with this
