@@ -30,11 +30,11 @@ func TestCompletedSpecIsStoredUnchanged(t *testing.T) {
 	}
 	services := 0
 	rapid.Check(t, func(t *rapid.T) {
-		opt := servicespec.Options{ApplyVersion: rapid.Uint32Range(1, warden.ApplyVersion).Draw(t, "version")}
+		opt, version := servicespec.Options{}, rapid.Uint32Range(warden.OldestVersion, warden.ApplyVersion).Draw(t, "version")
 		services++
-		w, name := worlds[opt.ApplyVersion], fmt.Sprint("s", services)
+		w, name := worlds[version], fmt.Sprint("s", services)
 		for range 2 {
-			asked := specgen.Spec(t, opt.ApplyVersion)
+			asked := specgen.Spec(t, version)
 			if asked.Name = name; opt.Current != nil {
 				asked.Mode = opt.Current.Mode
 			}
@@ -84,7 +84,7 @@ func TestRawSpecKeepsItsMeaning(t *testing.T) {
 		t.Errorf("UpdateService() with the same raw spec made version %d, want no new version", reply.Version)
 	}
 	// A client that completes the stored spec must not change the service either.
-	if got, _, err := servicespec.Complete(t.Context(), stored.Spec, servicespec.Options{ApplyVersion: warden.ApplyVersion, Current: stored.Spec}); err != nil || !proto.Equal(got, want) {
+	if got, _, err := servicespec.Complete(t.Context(), stored.Spec, servicespec.Options{Current: stored.Spec}); err != nil || !proto.Equal(got, want) {
 		t.Errorf("Complete(%v) as an update = %v, %v, want no change", want, got, err)
 	}
 }

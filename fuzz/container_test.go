@@ -29,11 +29,11 @@ func FuzzParseContainer(f *testing.F) {
 		if json.Unmarshal(body, &req) != nil {
 			return
 		}
-		spec, found := dockerspec.ParseContainer(name, &req, dockerspec.ContainerOptions{Options: dockerspec.Options{ApplyVersion: warden.ApplyVersion}, Platform: platform})
+		spec, found := dockerspec.ParseContainer(name, &req, dockerspec.ContainerOptions{Platform: platform})
 		if found.Err("") != nil {
 			return
 		}
-		spec, _, err := servicespec.Complete(t.Context(), spec, servicespec.Options{ApplyVersion: warden.ApplyVersion})
+		spec, _, err := servicespec.Complete(t.Context(), spec, servicespec.Options{})
 		if err == nil {
 			err = taskspec.Check(spec.Task.Values(warden.ApplyVersion))
 		}

@@ -9,7 +9,6 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"google.golang.org/protobuf/proto"
 
-	"warden"
 	"warden/api"
 	"warden/dockerspec"
 	"warden/servicespec"
@@ -43,7 +42,7 @@ func FuzzDockerService(f *testing.F) {
 			if err := json.Unmarshal(data, &posted); err != nil {
 				return nil, err
 			}
-			spec, found := dockerspec.ParseService(&posted, current, dockerspec.Options{ApplyVersion: warden.ApplyVersion})
+			spec, found := dockerspec.ParseService(&posted, current, dockerspec.Options{})
 			for _, f := range found {
 				if f.Field == "" || f.Text == "" || strings.ContainsFunc(f.String(), unicode.IsControl) {
 					t.Fatalf("ParseService(%s) has the finding %q", data, f)
@@ -52,7 +51,7 @@ func FuzzDockerService(f *testing.F) {
 			if err := found.Err(""); err != nil {
 				return nil, err
 			}
-			spec, _, err := servicespec.Complete(t.Context(), spec, servicespec.Options{ApplyVersion: warden.ApplyVersion, Current: current})
+			spec, _, err := servicespec.Complete(t.Context(), spec, servicespec.Options{Current: current})
 			return spec, err
 		}
 		spec, err := post(data, nil)

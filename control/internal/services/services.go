@@ -305,7 +305,7 @@ func addWarnings(s *core.Call, before *store.View, reply **api.ChangeReply) {
 // new service. If a plan has left parts out of spec, the parameter whole is the original task spec.
 // Otherwise it is nil.
 func checkService(v *store.View, op string, spec *api.ServiceSpec, now, whole *api.TaskSpec) error {
-	servicespec.Normalize(spec, v.ApplyVersion())
+	servicespec.Normalize(spec)
 	t := spec.Task
 	if err := taskspec.CheckService(spec.Orders(), warden.ApplyVersion); err != nil {
 		return warden.Wrap(op, err)
@@ -347,7 +347,7 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now, whole *a
 			return err
 		}
 	}
-	servicespec.Normalize(spec, v.ApplyVersion()) // Only now is it known which files are templates.
+	servicespec.Normalize(spec) // Only now is it known which files are templates.
 	networked := t.Network != nil || len(spec.Ports) > 0 || spec.EndpointMode != api.EndpointMode_ENDPOINT_MODE_UNSPECIFIED
 	contained := t.Container != nil || t.Health != nil || t.Resources.GetLimitPids() != 0 || len(t.Mounts) > 0
 	if err := cmp.Or(needs.Networks.CheckIf(networked, op, v.ApplyVersion()),

@@ -143,8 +143,12 @@ func (o wardenOp) createConnected(ctx context.Context, number, replicas int, net
 // createService creates a service with the defaults of `wardenctl service create`. It asks no
 // registry for a digest, because the other contestants do not either.
 func (o wardenOp) createService(ctx context.Context, name string, replicas int, task *api.TaskSpec, ports ...*api.PortConfig) (string, error) {
-	spec, _, err := servicespec.Complete(ctx, &api.ServiceSpec{Name: name, Replicas: uint64(replicas), Update: &api.UpdatePolicy{}, Task: task, Ports: ports},
-		servicespec.Options{ApplyVersion: o.version})
+	asked := &api.ServiceSpec{Name: name, Replicas: uint64(replicas), Update: &api.UpdatePolicy{}, Task: task, Ports: ports}
+	var opt servicespec.Options
+	if o.version < warden.FirstEdition {
+		opt.Current = asked // An update adds none of the defaults that such a commit lacks.
+	}
+	spec, _, err := servicespec.Complete(ctx, asked, opt)
 	if err != nil {
 		return "", err
 	}
