@@ -292,7 +292,7 @@ func addWarnings(s *core.Call, before *store.View, reply **api.ChangeReply) {
 // new service. If a plan has left parts out of spec, the parameter whole is the original task spec.
 // Otherwise it is nil.
 func checkService(v *store.View, op string, spec *api.ServiceSpec, now, whole *api.TaskSpec) error {
-	servicespec.Normalize(spec, v.ApplyVersion())
+	servicespec.Normalize(spec)
 	t := spec.Task
 	if err := taskspec.CheckService(spec.Orders(), warden.ApplyVersion); err != nil {
 		return warden.Wrap(op, err)
@@ -325,7 +325,7 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now, whole *a
 			return err
 		}
 	}
-	servicespec.Normalize(spec, v.ApplyVersion()) // Only now is it known which files are templates.
+	servicespec.Normalize(spec) // Only now is it known which files are templates.
 	if err := networks.ResolveNetworks(v, op, t); err != nil {
 		return err
 	}
