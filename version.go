@@ -75,9 +75,6 @@ const (
 	ResetTimeVersion = 5
 	// FallbackVersion lets an update return to a spec that has not yet run for long.
 	FallbackVersion = 5
-	// OutsidersVersion adds the features that programs outside the cluster need: stored revocation
-	// lists, the CAs above the root, DNS names in leaves, and directory-name constraints.
-	OutsidersVersion = 5
 
 	// EditionsVersion records in a task's spec which defaults its service got when it was created
 	// (api.TaskSpec.Edition). It is also the first edition.

@@ -12,8 +12,6 @@ import (
 const (
 	// AboutUpdates begins the line that names the services whose update is paused.
 	AboutUpdates = "the update of "
-	// AboutAutolock begins the note that autolock is off.
-	AboutAutolock = "autolock is off"
 	// AboutManagerCount begins the warning that a change has left an even number of managers.
 	AboutManagerCount = "the cluster now has "
 	// AboutIncomplete begins each step in a RemoveNodeReply that names a gap in the list of

@@ -14,7 +14,7 @@ const (
 	thirdRelease  = "28744471" // apply version 12
 	fourthRelease = "caa155bd" // apply version 13
 	fifthRelease  = "fbd58ea8" // apply version 14
-	lastRelease   = "0cce9e82" // apply version 15
+	lastRelease   = testcluster.LastRelease
 )
 
 // wantsAll is true in `make upgrades`. Each earlier release costs a build of its programs.
