@@ -19,6 +19,10 @@
 // test build keeps the release's heartbeats, because with shorter ones a busy machine would make
 // healthy nodes look dead. It shortens only the limits in limits_wardentest.go. TestCore uses none
 // of these savings.
+//
+// Tests share no clusters, because that would save little. Starting and ending a host takes about
+// half a second of processor time, and a test with a zone of its own would still need its own
+// worker. A test's steady traffic costs far more, so give it the slowest pace that shows the fault.
 package testcluster
 
 import (
