@@ -4,7 +4,6 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -67,10 +66,6 @@ func TestVersionsAreNamed(t *testing.T) {
 	})
 }
 
-// oldVersionsOutsideTheApply lists the files that may name an old version although the apply does
-// not import them, each with its reason.
-var oldVersionsOutsideTheApply = map[string]string{}
-
 // TestOldVersionsStayOnTheApplyPath checks that only the apply, and the packages that it imports,
 // name a version up to warden.OldestVersion. No other code runs under the rules of such a version,
 // so a gate there is dead code.
@@ -85,7 +80,6 @@ func TestOldVersionsStayOnTheApplyPath(t *testing.T) {
 	}
 	const apply = "store/state"
 	graph, constant := readImports(t), regexp.MustCompile(`\bwarden\.(\w+Version)\b`)
-	unused := maps.Clone(oldVersionsOutsideTheApply)
 	sources(t, func(file, text string) {
 		pkg := path.Dir(file)
 		isTest := strings.HasSuffix(file, "_test.go") || strings.HasPrefix(file, "test/") || pkg == "store/storetest"
@@ -93,16 +87,9 @@ func TestOldVersionsStayOnTheApplyPath(t *testing.T) {
 			return
 		}
 		for _, m := range constant.FindAllStringSubmatch(text, -1) {
-			if !isOld[m[1]] || graph.shortestChain(apply, map[string]bool{pkg: true}) != nil {
-				continue
-			}
-			delete(unused, file)
-			if oldVersionsOutsideTheApply[file] == "" {
+			if isOld[m[1]] && graph.shortestChain(apply, map[string]bool{pkg: true}) == nil {
 				t.Errorf("%s names %s, which every cluster that accepts changes has reached: delete the gate", file, m[0])
 			}
 		}
 	})
-	for file := range unused {
-		t.Errorf("%s names no old version: remove it from oldVersionsOutsideTheApply", file)
-	}
 }

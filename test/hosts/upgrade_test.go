@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// TestUpgrade replaces a daemon of release 0.4, whose processes are not confined. A connection to a
-// task stays open, and the task then gets its names from a confined process.
+// TestUpgrade replaces a daemon of the last release. A connection to a task stays open, and the task
+// then gets its names from a confined process.
 func TestUpgrade(t *testing.T) {
 	if _, err := os.Stat("old.deb"); err != nil {
-		t.Skip("`make hosts` runs it, in a guest that has release 0.4")
+		t.Skip("`make hosts` runs it, in a guest that has the last release")
 	}
 	t.Setenv("PATH", keptPrograms+":"+os.Getenv("PATH"))
 	t.Cleanup(func() {
