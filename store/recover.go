@@ -24,7 +24,8 @@ type Found struct {
 //
 // Recover applies all entries of the log, including those that are not known to be committed, and
 // passes the resulting view to change. change returns the operations that adjust the records to the
-// new membership. If change returns an error, nothing is modified.
+// new membership. The first of them must raise the apply version of an older cluster. If change
+// returns an error, nothing is modified.
 //
 // The audit log gets the records of all these entries and of the change. Records on disk that the
 // raft log does not confirm are cut off, and a note says where the history ends.
@@ -57,9 +58,7 @@ func Recover(cfg Config, change func(*View, Found) ([]*api.Operation, error)) (f
 	// The change takes the index after the last entry. This cannot conflict with the logs of the
 	// other managers, because they stop being members.
 	index := found.Index + 1
-	if v := state.View(); v.ApplyVersion() >= warden.AuditVersion {
-		ops = append(slices.Clip(ops), cutNote(v, found.Index))
-	}
+	ops = append(slices.Clip(ops), cutNote(state.View(), found.Index))
 	data, err := proto.Marshal(&api.Command{
 		Actor: &api.Actor{Kind: "system", Name: "recovery", Via: cfg.NodeID}, RequestId: warden.NewID(), TimeNs: time.Now().UnixNano(),
 		Action: "recover cluster", Operations: ops,

@@ -1,7 +1,6 @@
-package upgrade
+package ipv6
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -10,18 +9,17 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestNodesWithoutIPv6 allows IPv6 in a zone with two workers that cannot have it: one runs the
-// fifth release, and root has turned IPv6 off on the other. Both keep serving IPv4, and get no IPv6
-// clients. Once they can, their running tasks get such clients too.
-func TestNodesWithoutIPv6(t *testing.T) {
+// TestANodeWithoutIPv6 allows IPv6 in a zone with a worker on which root has turned IPv6 off. The
+// worker keeps serving IPv4, and gets no IPv6 clients. Once it can, its running task gets such
+// clients too.
+func TestANodeWithoutIPv6(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
 	client := b.Client("client")
-	client.Patience(patience)
+	client.Patience(20 * time.Second)
 	m, off := b.Host("m1", bed.WithIPv6()), b.Host("four")
-	old := b.Host("old", bed.WithIPv6(), bed.WithPrograms(released(t, fifthRelease)))
-	hosts := []*bed.Host{m, off, old}
-	b.Echo(m, off, old, client)
+	hosts := []*bed.Host{m, off}
+	b.Echo(m, off, client)
 	const setting = "/proc/sys/net/ipv6/conf/all/disable_ipv6"
 	onOff := func(script string) {
 		t.Helper()
@@ -49,19 +47,12 @@ func TestNodesWithoutIPv6(t *testing.T) {
 	for _, h := range hosts {
 		awaitTasks(h, bed.IPv4, len(hosts))
 	}
-	// A client that is passed to one of the workers would hang.
+	// A client that is passed to the worker would hang.
 	if l := client.Load(m.At(bed.IPv6, 80))(); l.Failures > 0 || len(l.Answers) != 1 {
 		t.Errorf("%d IPv6 calls failed, and the tasks %v answered, want only the manager's\n%s", l.Failures, l.Answers, strings.Join(l.Failed, "\n"))
 	}
-	if a, err := client.Call("tcp", old.At(bed.IPv6, 80)); !strings.Contains(fmt.Sprint(err), "refused") {
-		t.Errorf("an IPv6 call of the old node = %+v, %v, want a refusal", a, err)
-	}
 	onOff("grep 1 " + setting)
 
-	old.Stop()
-	old.Programs = testcluster.Bin(t)
-	old.Start()
-	awaitTasks(old, bed.IPv6, 2)
 	onOff("echo 0 >" + setting)
 	awaitTasks(m, bed.IPv6, len(hosts))
 	if now := m.Ctl("service", "ps", "--quiet", "web"); now != before {
