@@ -38,7 +38,14 @@ func (r release) managersPath() string { return filepath.Join("testdata/managers
 // recordManagers makes a cluster of three managers of a release, and kills it. Its service waits
 // for a node with a label, so that the disks have no files of tasks.
 func recordManagers(t *testing.T, r release) killed {
-	m, _ := bed.New(t).Cluster(len(managerNames), 0, bed.WithPrograms(r.programs(t)))
+	programs, b := bed.WithPrograms(r.programs(t)), bed.New(t)
+	var m []*bed.Host
+	for _, name := range managerNames { // Bed.Cluster would give out the addresses in any order.
+		h := b.Host(name, programs)
+		h.Start()
+		m = append(m, h)
+	}
+	b.Form(m, nil)
 	m[0].Ctl("zone", "create", "prod")
 	if _, stderr, code := m[0].TryIn("stored", "secret", "create", "--zone", "default", "password", "-"); code != 0 {
 		t.Fatal(stderr)
@@ -168,8 +175,8 @@ func checkStored(t *testing.T, h *bed.Host) {
 	}
 }
 
-// checkUpgraded checks that the cluster of these managers has today's rules, gives a task the stored
-// secret, and takes changes.
+// checkUpgraded checks that the cluster of these managers has today's rules, gives a task the
+// stored secret, and takes changes.
 func checkUpgraded(t *testing.T, m ...*bed.Host) {
 	t.Helper()
 	for _, h := range m {
