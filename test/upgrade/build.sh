@@ -32,6 +32,6 @@ elif [ "$file" = dump ]; then
   mkdir -p "$to"
   mv "$source"/bin/{warden,wardenctl,dump} "$to"
 else
-  package=$(PACKAGE_COMPRESSION=1 "$source/dist/debian/package.sh" "$to" "$source")
+  package=$(PACKAGE_COMPRESSION=1 "$source/dist/package.sh" deb "$to" "$source")
   mv "$package" "$to/$file"
 fi
