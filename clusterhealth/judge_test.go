@@ -9,6 +9,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/clusterhealth"
+	"warden/internal/clients/finding"
 )
 
 // A running node without trouble is well, even if the cluster has notes. Every other case gives the
@@ -28,7 +29,7 @@ func TestJudge(t *testing.T) {
 		hint    string // of the cause; "" if there must be no cause
 	}{
 		{info: &api.InfoReply{State: "running", Role: worker, SessionManager: "m1", LeafNotBeforeNs: now.UnixNano(), LeafNotAfterNs: now.UnixNano()}},
-		{info: &api.InfoReply{State: "running", Role: manager}, cluster: &api.StatusReply{Notes: []string{"autolock is off"}}},
+		{info: &api.InfoReply{State: "running", Role: manager}, cluster: &api.StatusReply{Findings: finding.List{finding.OtherNote.New("autolock is off")}}},
 		{info: &api.InfoReply{State: "locked", UnlockKeyId: "key1", Troubles: troubles[:1]},
 			classes: "state trouble", code: warden.CodeLocked, text: "this manager is locked", hint: "the unlock key whose ID is key1"},
 		{info: &api.InfoReply{State: "locked", UnlockKeyId: "key1", UnlockProgress: &api.UnlockProgress{Threshold: 2}},
@@ -50,7 +51,7 @@ func TestJudge(t *testing.T) {
 		{info: &api.InfoReply{State: "running", Role: manager, Facts: &api.Facts{Node: &api.NodeFacts{IdentityExpiresNs: now.UnixNano()}}},
 			classes: "svid-expired", code: warden.CodeUnavailable, text: "expired at 2030-01-02"},
 		{info: &api.InfoReply{State: "running", Role: manager}, err: errors.New("no answer"), classes: "no-status", code: warden.CodeUnavailable, text: "unknown: no answer"},
-		{info: &api.InfoReply{State: "running", Role: manager}, cluster: &api.StatusReply{Unwell: []string{"0 of 1 tasks running"}},
+		{info: &api.InfoReply{State: "running", Role: manager}, cluster: &api.StatusReply{Findings: finding.List{finding.Other.New("0 of 1 tasks running")}},
 			classes: "cluster", code: warden.CodeUnavailable, text: "0 of 1 tasks running"},
 	} {
 		v := clusterhealth.Judge(c.info, c.cluster, c.err, now)

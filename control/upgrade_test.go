@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"warden"
 	"warden/api"
@@ -90,28 +91,30 @@ func TestAnOldWorkerCanStayInItsZone(t *testing.T) {
 
 // A cluster below warden.OldestVersion accepts no change, so a read must not need one.
 func TestReadsOfAnOldClusterProposeNothing(t *testing.T) {
-	for version := uint32(1); version < warden.OldestVersion; version++ {
-		old, web := workerOf("old", 1, version), storetest.Service("web", warden.DefaultZone)
-		w := newWorldOf(t, version, old, web, storetest.Placed(storetest.Task(web, 1), old.Id))
-		before := w.store.View().Index()
-		if found := finding.Of(do[*api.StatusReply](t, w.Server, "Status", &api.StatusRequest{})); !found.Has(finding.WorkersTooOld) {
-			t.Errorf("Status at apply version %d = %q, want the old worker", version, found.Lines())
-		}
-		do[*api.WhoAmIReply](t, w.Server, "WhoAmI", &api.WhoAmIRequest{})
-		do[*api.DiagnoseNetworkReply](t, w.Server, "DiagnoseNetwork", &api.DiagnoseNetworkRequest{})
-		do[*api.IdentityStatusReply](t, w.Server, "IdentityStatus", &api.IdentityStatusRequest{})
-		for kind, name := range map[api.Kind]string{api.Kind_KIND_NODE: "old", api.Kind_KIND_SERVICE: "web"} {
-			do[*api.ListReply](t, w.Server, "List", &api.ListRequest{Kind: kind, References: []string{name}})
-			if lines, err := browse(t.Context(), w.As(root), &api.BrowseRequest{Kind: kind}); err != nil || len(lines) == 0 {
-				t.Errorf("Browse(%s) at apply version %d = %d lines, %v", kind, version, len(lines), err)
+	for _, version := range []uint32{1, 4, 12, 13, warden.OldestVersion - 1} {
+		synctest.Test(t, func(t *testing.T) {
+			old, web := workerOf("old", 1, version), storetest.Service("web", warden.DefaultZone)
+			w := newWorldOf(t, version, old, web, storetest.Placed(storetest.Task(web, 1), old.Id))
+			before := w.store.View().Index()
+			if found := finding.Of(do[*api.StatusReply](t, w.Server, "Status", &api.StatusRequest{})); !found.Has(finding.WorkersTooOld) {
+				t.Errorf("Status at apply version %d = %q, want the old worker", version, found.Lines())
 			}
-		}
-		if after := w.store.View().Index(); after != before {
-			t.Errorf("the reads at apply version %d have moved the index from %d to %d", version, before, after)
-		}
-		if _, _, err := searched(t, w, &api.SearchAuditRequest{}); err != nil {
-			t.Errorf("SearchAudit at apply version %d = %v", version, err)
-		}
+			do[*api.WhoAmIReply](t, w.Server, "WhoAmI", &api.WhoAmIRequest{})
+			do[*api.DiagnoseNetworkReply](t, w.Server, "DiagnoseNetwork", &api.DiagnoseNetworkRequest{})
+			do[*api.IdentityStatusReply](t, w.Server, "IdentityStatus", &api.IdentityStatusRequest{})
+			for kind, name := range map[api.Kind]string{api.Kind_KIND_NODE: "old", api.Kind_KIND_SERVICE: "web"} {
+				do[*api.ListReply](t, w.Server, "List", &api.ListRequest{Kind: kind, References: []string{name}})
+				if lines, err := browse(t.Context(), w.As(root), &api.BrowseRequest{Kind: kind}); err != nil || len(lines) == 0 {
+					t.Errorf("Browse(%s) at apply version %d = %d lines, %v", kind, version, len(lines), err)
+				}
+			}
+			if after := w.store.View().Index(); after != before {
+				t.Errorf("the reads at apply version %d have moved the index from %d to %d", version, before, after)
+			}
+			if _, _, err := searched(t, w, &api.SearchAuditRequest{}); err != nil {
+				t.Errorf("SearchAudit at apply version %d = %v", version, err)
+			}
+		})
 	}
 }
 

@@ -295,7 +295,9 @@ func TestAlarmOfANode(t *testing.T) {
 			n := worker("a", "default")
 			n.Hostname = name
 			w := newWorld(t, n, victim)
-			w.states = map[string]*api.NodeState{n.Id: {NodeId: n.Id, Liveness: api.Liveness_LIVENESS_READY, WaitsAt: "192.0.2.66", Message: "two hosts have its key" + clusterhealth.RemoveStolen(n.Id)}}
+			alarm := &api.Finding{Code: finding.NodeKeyCopied.Code, Text: "two hosts have its key", Advice: clusterhealth.RemoveStolen(n.Id)}
+			w.states = map[string]*api.NodeState{n.Id: {NodeId: n.Id, Liveness: api.Liveness_LIVENESS_READY, WaitsAt: "192.0.2.66",
+				Message: finding.Line(alarm), Causes: finding.List{alarm}}}
 			var got []findingRow
 			for _, row := range w.open(root).rows[tableFindings] {
 				if f := row.(findingRow); strings.Contains(f.Text, "two hosts") {

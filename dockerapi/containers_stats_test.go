@@ -56,7 +56,7 @@ func TestContainerStats(t *testing.T) {
 	if s := ask[engine.StatsResponse](vic, "GET /containers/job/stats?stream=0", nil); s.ID != job.Id || !s.Read.IsZero() {
 		t.Errorf("the stats of a stopped container = %+v, want only its ID and name", s)
 	}
-	vic.fails("GET /containers/web.2/stats", nil, http.StatusServiceUnavailable, "on node old", "too old")
+	vic.fails("GET /containers/web.2/stats", nil, http.StatusServiceUnavailable, "on node old", "waits for an upgrade")
 	vic.fails("GET /containers/web.1/stats?one-shot=1", nil, http.StatusBadRequest, "one-shot")
 
 	// The stream of a stopped container goes on until the container is removed.

@@ -303,7 +303,7 @@ func (w *want) ask(spec *api.TaskSpec, version uint64) {
 // cases:
 //   - Its spec differs from the wanted spec (see api.Changed).
 //   - It has other versions of secrets or configs, and cannot get them in place because it has no
-//     node yet or its node needs an upgrade.
+//     node yet or its node cannot refresh them.
 //   - It has not ended, the service's constraints have changed, and the task has no node yet or its
 //     node does not meet the new constraints.
 func (w *want) changed(t *api.Task, n *host) bool {
@@ -311,7 +311,7 @@ func (w *want) changed(t *api.Task, n *host) bool {
 		w.last, w.changes, w.behind = t.GetSpec(), api.Changed(w.spec, t.GetSpec()), api.Behind(w.spec, t.GetSpec())
 	}
 	switch {
-	case w.changes, w.behind && (t.GetNodeId() == "" || n.needsUpgrade()):
+	case w.changes, w.behind && (t.GetNodeId() == "" || !n.canRefresh(w.spec, t.GetSpec())):
 		return true
 	case t.GetStatus().GetState().Ended() || slices.Equal(w.spec.GetConstraints(), t.GetSpec().GetConstraints()):
 		return false
@@ -590,7 +590,7 @@ func (r *reconciler) refreshed(w *want, t *api.Task) *api.TaskSpec {
 	if len(t.GetSpec().GetSecrets())+len(t.GetSpec().GetConfigs()) == 0 || t.GetMeta() == nil || t.GetNodeId() == "" || t.GetStatus().GetState().Ended() {
 		return t.GetSpec()
 	}
-	if r.cluster.host(t.GetNodeId()).needsUpgrade() {
+	if !r.cluster.host(t.GetNodeId()).canRefresh(w.spec, t.GetSpec()) {
 		return t.GetSpec()
 	}
 	if w.stale != t.GetSpec() || w.stale == nil {

@@ -35,6 +35,22 @@ func (r *reconciler) mayStrand(w *want, t *api.Task) bool {
 	return (!w.paused && w.changed(t, n)) || r.restartNeed(w, t) != firstfiles.None
 }
 
+// canRefresh reports whether the node can bring a task with the spec has to the wanted secrets and
+// configs in place. A node that needs an upgrade takes new values, but may not know another way to
+// tell the program about them.
+func (h *host) canRefresh(want, has *api.TaskSpec) bool {
+	if !h.needsUpgrade() {
+		return true
+	}
+	files := has.Files()
+	isNewWay := func(w *api.SecretReference) bool {
+		return !slices.ContainsFunc(files, func(f *api.SecretReference) bool {
+			return f.GetTarget() == w.GetTarget() && f.GetOnChange() == w.GetOnChange() && f.GetSignal() == w.GetSignal()
+		})
+	}
+	return !slices.ContainsFunc(want.Files(), isNewWay)
+}
+
 // findStranded fills w.stranded. If a task may be stranded, it costs one run of the scheduler.
 func (r *reconciler) findStranded(w *want, slots []slot) {
 	var due []*api.Task

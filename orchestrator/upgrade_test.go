@@ -164,30 +164,48 @@ func TestAStrandedTaskMovesToANodeThatJoins(t *testing.T) {
 	}
 }
 
-func TestARotationWaitsForTheUpgradeOfANode(t *testing.T) {
-	for _, way := range []api.OnChange{api.OnChange_ON_CHANGE_RESTART, api.OnChange_ON_CHANGE_NONE} {
+// A new value reaches the running task only in the way that the task already has.
+func TestARotationOnANodeThatNeedsAnUpgrade(t *testing.T) {
+	const restart, none = api.OnChange_ON_CHANGE_RESTART, api.OnChange_ON_CHANGE_NONE
+	for _, c := range []struct {
+		before, after api.OnChange
+		waits         bool
+	}{{restart, restart, true}, {restart, none, true}, {none, none, false}} {
 		b, web, a := leftBehind(t, 1, onNodeA)
 		secret := storetest.Secret("tls")
 		b.apply(store.Put(secret, 0), store.Put(storetest.SecretVersion(secret, 1), 0))
+		follow := func(way api.OnChange) {
+			b.changeService(web, func(s *api.Service) {
+				ref := storetest.Reference(secret)
+				ref.Version, ref.OnChange = 0, way
+				s.Spec.Task.Secrets = []*api.SecretReference{ref}
+			})
+			obeyFor(b, web, time.Minute)
+		}
+		hasNewValue := func() bool {
+			got := b.wanted(web)
+			return len(got) == 1 && got[0].Serves() && got[0].Spec.Secrets[0].Version == 2
+		}
 		b.changeNode(a, upgraded)
-		b.changeService(web, func(s *api.Service) {
-			ref := storetest.Reference(secret)
-			ref.Version, ref.OnChange = 0, way
-			s.Spec.Task.Secrets = []*api.SecretReference{ref}
-		})
-		obeyFor(b, web, time.Minute)
+		follow(c.before)
 		b.changeNode(a, outdated)
 		before, next := b.runningOn(a), api.Clone(b.s.View().Secret(secret.Id))
+		if c.after != c.before {
+			follow(c.after)
+		}
 		next.CurrentVersion++
 		b.apply(store.Put(next, next.Meta.Version), store.Put(storetest.SecretVersion(secret, 2), 0))
 		obeyFor(b, web, time.Minute)
-		if b.wantWaiting(web, tooOld); !slices.Equal(b.runningOn(a), before) {
-			t.Fatalf("with %v, the tasks = %s, want the first one running", way, b.picture(web))
+		if !slices.Equal(b.runningOn(a), before) || hasNewValue() == c.waits {
+			t.Fatalf("%+v: the tasks = %s, want the first one running", c, b.picture(web))
+		}
+		if c.waits {
+			b.wantWaiting(web, tooOld)
 		}
 		b.changeNode(a, upgraded)
 		obeyFor(b, web, time.Minute)
-		if got := b.wanted(web); len(got) != 1 || !got[0].Serves() || got[0].Spec.Secrets[0].Version != 2 {
-			t.Errorf("with %v, the tasks after the upgrade = %v, want one with the new value", way, got)
+		if !hasNewValue() {
+			t.Errorf("%+v: the tasks after the upgrade = %s, want one with the new value", c, b.picture(web))
 		}
 	}
 }

@@ -28,7 +28,8 @@ func Paused(v *View) error {
 		}
 	}
 	slices.Sort(missing)
-	const ifGone = "If a manager is gone for good, stop the other managers and run `warden recover` on one of them"
+	const ifGone = "If a manager is gone for good, go back to the old release and remove it. " +
+		"Or stop all managers and run `warden recover` on one, which loses the other managers"
 	from := releases.Of(v.ApplyVersion())
 	if len(missing) == 0 {
 		err := warden.Errorf(warden.CodeUnavailable, "", "changes are paused during the upgrade from release %s, until all managers are up", from)

@@ -18,6 +18,7 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/clitest"
+	"warden/internal/clients/finding"
 	"warden/test/leaktest"
 )
 
@@ -96,9 +97,9 @@ func startDaemon(ts *testscript.TestScript, neg bool, args []string) {
 			f.add(&api.Object{Of: &api.Object_Node{Node: &api.Node{Id: fmt.Sprintf("h%d%s", i, strings.Repeat("x", 23)), Hostname: name}}})
 		}
 	case "unwell":
-		f.status.Unwell = []string{"worker w1 is down"}
+		f.status.Findings = finding.List{finding.Other.New("worker w1 is down"),
+			finding.OtherNote.New("w1 mounts secrets by bind: its kernel is old")}
 		f.status.Problems = []*api.TaskProblem{{TaskId: "t1", ServiceName: "web", Slot: 2, State: "pending", Reason: "no suitable node (1 node down)"}}
-		f.status.Notes = []string{"w1 mounts secrets by bind: its kernel is old"}
 	case "autolocked":
 		f.lock("key0000001")
 	case "old-key": // one manager is down, and sealed under an older key

@@ -84,13 +84,13 @@ func recordManagers(t *testing.T, r release) killed {
 }
 
 // revive returns hosts that have the recorded disks and addresses, and whose daemons do not run.
-// Their clocks show an hour after the kill, so the recorded certificates never expire.
-func revive(t *testing.T, r release) (b *bed.Bed, m []*bed.Host) {
+// Their clocks show the given time after the kill, whatever today's date is.
+func revive(t *testing.T, r release, after time.Duration) (b *bed.Bed, m []*bed.Host) {
 	b = bed.New(t)
 	k := load[killed](t, r.managersPath())
 	for _, name := range managerNames {
 		h := b.Host(name)
-		h.Skew(time.Until(k.At.Add(time.Hour)))
+		h.Skew(time.Until(k.At.Add(after)))
 		for _, f := range k.Disks[name] {
 			if path := filepath.Join(h.State(), f.Path); f.Mode.IsDir() {
 				check(t, os.MkdirAll(path, f.Mode.Perm()))
@@ -109,7 +109,7 @@ func TestColdStart(t *testing.T) {
 	for _, r := range releases {
 		t.Run(r.name, func(t *testing.T) {
 			t.Parallel()
-			b, m := revive(t, r)
+			b, m := revive(t, r, time.Hour)
 			for _, h := range m {
 				h.Start()
 			}
@@ -119,6 +119,17 @@ func TestColdStart(t *testing.T) {
 	}
 }
 
+// A renewal is a change, so the raise of a paused cluster must not wait for one.
+func TestColdStartWithExpiredCertificates(t *testing.T) {
+	t.Parallel()
+	b, m := revive(t, releases[len(releases)-2], 2*warden.LeafTTLDefault)
+	for _, h := range m {
+		h.Start()
+	}
+	b.AwaitReady(m[0], len(m))
+	checkUpgraded(t, m...)
+}
+
 // TestColdStartWithDeadManager is like TestColdStart, but m3 never returns. A cluster of the last
 // release can remove m3. An older cluster accepts no change, and needs `warden recover`.
 func TestColdStartWithDeadManager(t *testing.T) {
@@ -126,7 +137,7 @@ func TestColdStartWithDeadManager(t *testing.T) {
 	for _, r := range releases {
 		t.Run(r.name, func(t *testing.T) {
 			t.Parallel()
-			b, m := revive(t, r)
+			b, m := revive(t, r, time.Hour)
 			m[0].Start()
 			m[1].Start()
 			checkStored(t, m[0])

@@ -84,7 +84,7 @@ type Config struct {
 	Reconcile func(context.Context) error
 	// Paused returns the error of store.Paused, for a view that has caught up. It may be nil.
 	Paused func(context.Context) error
-	Logger        *slog.Logger
+	Logger *slog.Logger
 
 	// Obstacle returns the reason, if known, why this manager can neither lead nor follow. The
 	// field may be nil.

@@ -11,6 +11,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/clitest"
 	"warden/cmd/wardenctl/internal/nodes"
+	"warden/internal/clients/finding"
 	"warden/internal/keys/keyio"
 	"warden/internal/sensitive"
 )
@@ -33,8 +34,9 @@ func TestScreens(t *testing.T) {
 			LeafSubject: "CN=m1,O=cluster,OU=manager", LeafNotAfterNs: clitest.Now.Add(48 * time.Hour).UnixNano()},
 		cluster: &api.StatusReply{LeaderId: hosts[1].Id, LeaderHostname: "m1", AppliedIndex: 11, CommitIndex: 12, Autolock: true,
 			Managers: 3, ManagersReachable: 1, Workers: 1, TasksRunning: 1,
-			TasksWanted: 2, Services: 1, Secrets: 4, Nodes: states, Unwell: []string{"2 managers do not answer"},
-			Certificates: []string{"m1: 48 hours left"}, Notes: []string{"old-key: m2"},
+			TasksWanted: 2, Services: 1, Secrets: 4, Nodes: states,
+			Findings:     finding.List{finding.Other.New("2 managers do not answer"), finding.OtherNote.New("old-key: m2")},
+			Certificates: []string{"m1: 48 hours left"},
 			Problems: []*api.TaskProblem{{TaskId: "t3", ServiceName: "web", Slot: 2, State: "pending", Reason: "no suitable node"},
 				{TaskId: "t1", ServiceName: "web", Slot: 1, State: "failed"}}},
 		nodes: linesIn(t, (*cli.Lines)(clitest.NodeLines(hosts, states, nil))),

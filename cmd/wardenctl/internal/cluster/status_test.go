@@ -13,6 +13,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
+	"warden/internal/clients/finding"
 )
 
 // TestStatusJSON shows what programs rely on: the names and the shape of `status --json`.
@@ -30,7 +31,7 @@ func TestStatusJSON(t *testing.T) {
 	}
 	h := &health{info: &api.InfoReply{State: "running", Role: api.Role_ROLE_MANAGER, NodeId: "m1", Hostname: "m1", SessionManager: "m1"},
 		cluster: &api.StatusReply{LeaderId: "m1", LeaderHostname: "m1", Managers: 1, ManagersReachable: 1,
-			Unwell: []string{"web: 1 of 2 tasks running"}, Facts: facts}}
+			Findings: finding.List{finding.Other.New("web: 1 of 2 tasks running")}, Facts: facts}}
 	var out bytes.Buffer
 	if err := ui.WriteObject(&out, h.view(clitest.Now)); err != nil {
 		t.Fatal(err)
@@ -89,7 +90,7 @@ func TestStatusLeadsWithTheCause(t *testing.T) {
 	for _, h := range []*health{
 		{info: &api.InfoReply{State: "running", Role: api.Role_ROLE_WORKER, Troubles: troubles}},
 		{info: &api.InfoReply{State: "running", Role: api.Role_ROLE_MANAGER, Troubles: troubles},
-			cluster: &api.StatusReply{Unwell: []string{"no leader answers"}}},
+			cluster: &api.StatusReply{Findings: finding.List{finding.Other.New("no leader answers")}}},
 	} {
 		if err := h.verdict(clitest.Now); err == nil || !strings.Contains(err.Error(), "the disk is full") ||
 			warden.HintOf(err) != "make room" {
