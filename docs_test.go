@@ -277,7 +277,8 @@ func TestManualNamesNoGoIdentifier(t *testing.T) {
 		}
 		text := document(t, path)
 		names := slices.DeleteFunc(qualified.FindAllString(text, -1), func(name string) bool {
-			return !declared[name] && !strings.HasPrefix(name, "api.") // most names of api are generated
+			// most names of api are generated
+			return !declared[name] && !strings.HasPrefix(name, "api.")
 		})
 		for _, name := range slices.Concat(names, testName.FindAllString(text, -1), bench.FindAllString(text, -1)) {
 			t.Errorf("%s names the Go identifier %s", path, name)

@@ -235,7 +235,7 @@ func (r *Registrar) grant(ctx context.Context, n *api.Node, a join.Admission) (*
 		if err := r.issueFirst(authority, next, a, v); err != nil {
 			return nil, err
 		}
-		res, err := r.cfg.Propose(ctx, r.command("renew certificate", store.Put(next, n.Meta.Version)))
+		res, err := r.cfg.Propose(ctx, r.command(store.RenewCertificate, store.Put(next, n.Meta.Version)))
 		if err != nil && warden.CodeOf(err) != warden.CodeConflict {
 			return nil, err
 		}
@@ -275,7 +275,7 @@ func (r *Registrar) issueInto(authority *ca.Authority, n *api.Node, csr *ca.CSR,
 		DNSName: r.needsDNSName(v.Cluster()),
 	}
 	if mayBeOld {
-		fitToRelease(&request, n)
+		fitToRelease(&request, n, v.ApplyVersion())
 	}
 	vetted, err := authority.Vet(request, now)
 	if err != nil {

@@ -63,7 +63,7 @@ func (r *Registrar) Renew(ctx context.Context, nodeID string, keyHash [32]byte, 
 		if _, err := r.issueInto(authority, next, parsed, v, true, time.Now()); err != nil {
 			return nil, warden.Wrap(op, err)
 		}
-		res, err := r.cfg.Propose(ctx, r.command("renew certificate", store.Put(next, n.Meta.Version)))
+		res, err := r.cfg.Propose(ctx, r.command(store.RenewCertificate, store.Put(next, n.Meta.Version)))
 		if warden.CodeOf(err) == warden.CodeConflict {
 			if err := r.Seen(ctx, res); err != nil {
 				return nil, err
@@ -96,7 +96,7 @@ func (r *Registrar) Prove(ctx context.Context, id ca.Identity) error {
 		next := api.Clone(n)
 		next.KeyHash, next.NextKeyHash = n.NextKeyHash, nil
 		next.LeafNotBeforeNs, next.LeafNotAfterNs = id.NotBefore.UnixNano(), id.NotAfter.UnixNano()
-		res, err := r.cfg.Propose(ctx, r.command("confirm node key", store.Put(next, n.Meta.Version)))
+		res, err := r.cfg.Propose(ctx, r.command(store.ConfirmNodeKey, store.Put(next, n.Meta.Version)))
 		if err != nil && warden.CodeOf(err) != warden.CodeConflict {
 			return err
 		}

@@ -46,7 +46,8 @@ func keepChain(c *api.Cluster, given *api.RootChain, now time.Time) error {
 
 // checkNodesFollow refuses another root, or a chain with a new kind of name constraint, while a
 // node needs an upgrade. Such a node might refuse the chain, and would be cut off. Any other new
-// issuing CA passes, so that its replacement after an eviction never waits. Errors: CodeUnsupported.
+// issuing CA passes, so that its replacement after an eviction never waits. Errors:
+// CodeUnsupported.
 func checkNodesFollow(v *store.View, c *api.Cluster, next *CA) error {
 	isConstrained := func(issuing, root []byte) bool {
 		cas, err := ca.ParseChain([][]byte{issuing, root})

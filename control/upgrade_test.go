@@ -37,21 +37,6 @@ func TestStatusHasOneProblemForOldWorkers(t *testing.T) {
 		"may not enforce newer rules", "Upgrade Warden", "!last")
 }
 
-func TestTheStateOfAnOldWorkerSaysThatItWaits(t *testing.T) {
-	old, last := workerOf("old", 1, 13), workerOf("last", 2, warden.OldestVersion)
-	w := newWorld(t, old, last)
-	w.cluster.message[old.Id] = "its clock is 9s off"
-	for name, want := range map[string]string{
-		"old":  "its clock is 9s off; waits for an upgrade from release 0.4, and gets no new tasks",
-		"last": "",
-	} {
-		reply := do[*api.ListReply](t, w.Server, "List", &api.ListRequest{Kind: api.Kind_KIND_NODE, References: []string{name}})
-		if got := reply.Nodes[0].Message; got != want {
-			t.Errorf("List(%s) has the message %q, want %q", name, got, want)
-		}
-	}
-}
-
 // The tests of exec, attach, signals and volume transfers have the same case.
 func TestNothingIsAskedOfAnOldWorker(t *testing.T) {
 	old, web := workerOf("old", 1, warden.OldestVersion-1), storetest.Service("web", warden.DefaultZone)

@@ -30,8 +30,8 @@ func tasksSent(t *testing.T, m *manager, version uint32) int {
 	return got
 }
 
-// The node's record shows today's version, as it does right after the node has gone back to an older
-// release. The version that the node reports in its session counts.
+// The node's record shows today's version, as it does right after the node has gone back to an
+// older release. The version that the node reports in its session counts.
 func TestAnOlderNodeKeepsItsTasksAndGetsNoNewOne(t *testing.T) {
 	const assigned, running, shutdown = api.TaskState_TASK_ASSIGNED, api.TaskState_TASK_RUNNING, api.TaskState_TASK_SHUTDOWN
 	for _, c := range []struct {

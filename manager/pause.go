@@ -22,10 +22,12 @@ func (m *Manager) paused(ctx context.Context) error {
 	return store.Paused(m.store.View())
 }
 
-// propose commits a command through the leader, unless the cluster is paused.
+// propose commits a command through the leader, unless the command has to wait for the raise.
 func (m *Manager) propose(ctx context.Context, cmd *api.Command) (*api.Result, error) {
-	if err := m.paused(ctx); err != nil {
-		return nil, err
+	if !store.PassesPause(cmd) {
+		if err := m.paused(ctx); err != nil {
+			return nil, err
+		}
 	}
 	return m.peers.Propose(ctx, cmd)
 }

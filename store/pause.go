@@ -40,11 +40,23 @@ func Paused(v *View) error {
 	return warden.Hint(err, "install the new release on them, and restart their daemons. "+ifGone)
 }
 
-// checkPause returns the error of Paused if the command has to wait for the end of the pause. The
-// raise does not wait. Neither do the nodes' descriptions, which show who is upgraded.
+// These are the actions of the two commands that renew a node's certificate.
+const (
+	RenewCertificate = "renew certificate"
+	ConfirmNodeKey   = "confirm node key"
+)
+
+// PassesPause reports whether a paused cluster accepts the command. Descriptions of nodes pass,
+// because they show who is upgraded. Renewals pass, because a manager with an expired certificate
+// could not send the report that the raise needs.
+func PassesPause(cmd *api.Command) bool {
+	renews := cmd.GetActor().GetKind() == "system" && (cmd.GetAction() == RenewCertificate || cmd.GetAction() == ConfirmNodeKey)
+	return renews || !slices.ContainsFunc(cmd.GetOperations(), func(o *api.Operation) bool { return o.GetDescribeNode() == nil })
+}
+
+// checkPause returns the error of Paused if the command has to wait for the raise.
 func (s *Store) checkPause(ctx context.Context, cmd *api.Command) error {
-	changes := slices.ContainsFunc(cmd.GetOperations(), func(o *api.Operation) bool { return o.GetDescribeNode() == nil })
-	if !s.cfg.PausesBelowOldest || !changes || Paused(s.View()) == nil {
+	if !s.cfg.PausesBelowOldest || Paused(s.View()) == nil || PassesPause(cmd) {
 		return nil
 	}
 	// A leader that has just started may still be replaying the old part of its log.

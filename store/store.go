@@ -66,8 +66,8 @@ type Config struct {
 	// CommandTime returns the time for the next command, or an error that refuses the command. It
 	// may block until ctx ends. If CommandTime is nil, the store uses Now.
 	CommandTime func(ctx context.Context) (time.Time, error)
-	// PausesBelowOldest makes Propose refuse changes while the cluster is Paused. Every manager sets
-	// it. Without it, the store also runs under the rules of older releases.
+	// PausesBelowOldest makes Propose refuse changes while the cluster is Paused. Every manager
+	// sets it. Without it, the store also runs under the rules of older releases.
 	PausesBelowOldest bool
 	// Stores replaces the sealed files in Dir if it is not nil. Tests use it to keep everything in
 	// memory.

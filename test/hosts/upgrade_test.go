@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestUpgrade replaces a daemon of the last release. A connection to a task stays open, and the task
-// then gets its names from a confined process.
+// TestUpgrade replaces a daemon of the last release. A connection to a task stays open, and the
+// task then gets its names from a confined process.
 func TestUpgrade(t *testing.T) {
 	if _, err := os.Stat("old.deb"); err != nil {
 		t.Skip("`make hosts` runs it, in a guest that has the last release")

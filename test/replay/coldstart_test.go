@@ -119,15 +119,21 @@ func TestColdStart(t *testing.T) {
 	}
 }
 
-// A renewal is a change, so the raise of a paused cluster must not wait for one.
+// The raise needs the managers' reports, and a report needs a valid certificate.
 func TestColdStartWithExpiredCertificates(t *testing.T) {
 	t.Parallel()
-	b, m := revive(t, releases[len(releases)-2], 2*warden.LeafTTLDefault)
-	for _, h := range m {
-		h.Start()
+	oldest, newestThatPauses := releases[0], releases[len(releases)-2]
+	for _, r := range []release{oldest, newestThatPauses} {
+		t.Run(r.name, func(t *testing.T) {
+			t.Parallel()
+			b, m := revive(t, r, 2*warden.LeafTTLDefault)
+			for _, h := range m {
+				h.Start()
+			}
+			b.AwaitReady(m[0], len(m))
+			checkUpgraded(t, m...)
+		})
 	}
-	b.AwaitReady(m[0], len(m))
-	checkUpgraded(t, m...)
 }
 
 // TestColdStartWithDeadManager is like TestColdStart, but m3 never returns. A cluster of the last

@@ -26,7 +26,6 @@ type Server struct {
 
 // New returns a Server.
 func New(cfg Config) *Server {
-	cfg.Cluster = withUpgrades{Cluster: cfg.Cluster, store: cfg.Store}
 	return &Server{Config: cfg, Limits: newLimits(), notes: &notes{wake: make(chan struct{}, 1)}}
 }
 

@@ -30,23 +30,3 @@ func CheckUpgraded(n *api.Node) error {
 
 // ReleaseOf returns the number of the release that the node's daemon has reported.
 func ReleaseOf(n *api.Node) string { return releases.Of(n.GetDescription().GetApplyVersion()) }
-
-// withUpgrades is a Cluster whose node states also say which nodes wait for an upgrade. The message
-// has no entry in NodeState.Causes, because the status has one finding for all these nodes.
-type withUpgrades struct {
-	Cluster
-	store *store.Store
-}
-
-func (c withUpgrades) NodeStates(ids []string) []*api.NodeState {
-	v, states := c.store.View(), c.Cluster.NodeStates(ids)
-	for _, state := range states {
-		if n := v.Node(state.GetNodeId()); n.NeedsUpgrade() {
-			if state.Message != "" {
-				state.Message += "; "
-			}
-			state.Message += "waits for an upgrade from release " + ReleaseOf(n) + ", and gets no new tasks"
-		}
-	}
-	return states
-}

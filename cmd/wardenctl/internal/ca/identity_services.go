@@ -61,7 +61,8 @@ func sayWhatIsLeft(c *cli.Run, st *api.IdentityStatusReply, wasStolen bool) {
 	case len(exposed) > 0:
 		c.Printf("A thief can still use the old CA against these services, whose programs may still trust it: %s.\n"+
 			"Replace their tasks with `wardenctl identity restart`. `wardenctl status` lists them until then.\n", servicesText(exposed))
-	case wasStolen && st.GetCa().GetExposedBefore() == 0: // A rotation by release 0.5 has left no list.
+	case wasStolen && st.GetCa().GetExposedBefore() == 0:
+		// A rotation by release 0.5 has left no list.
 		c.Println("A program that has not read the new bundle still trusts the old CA: " +
 			"replace its tasks with `wardenctl service update --force`.")
 	case len(where(st, hasNotRead)) > 0:

@@ -59,7 +59,8 @@ func Golden(t *testing.T, name string, got []byte) {
 func Nodes() ([]*api.Node, []*api.NodeState) {
 	m, w := api.Role_ROLE_MANAGER, api.Role_ROLE_WORKER
 	description := &api.NodeDescription{Version: "1.0.0", Os: "linux", Arch: "amd64", NanoCpus: 2e9, MemoryBytes: 4 << 30, Executor: "process",
-		SecretMounts: "detached", ApplyVersion: 1000, // newer than any release, so that the golden files stay
+		// newer than any release, so that the golden files stay
+		SecretMounts: "detached", ApplyVersion: 1000,
 		EngineLabels: map[string]string{"gpu": "no"}, Hostname: "m1"}
 	nodes := []*api.Node{
 		{Id: "w2" + strings.Repeat("d", 23), Hostname: "w2\x1b[31m", Role: w, DesiredRole: w, Zone: "pci",
