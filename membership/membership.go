@@ -56,11 +56,8 @@ func (m *Members) Run(ctx context.Context) {
 	tick := time.NewTicker(2 * warden.ReportPeriod)
 	defer tick.Stop()
 	for {
-		// The raise comes first, because a paused cluster cannot finish a demotion.
-		for _, step := range []func(context.Context) error{m.raiseRules, m.follow} {
-			if err := step(ctx); err != nil && ctx.Err() == nil && warden.CodeOf(err) != warden.CodeNotLeader {
-				m.cfg.Logger.Warn("failed to update the members of raft", "error", err)
-			}
+		if err := m.follow(ctx); err != nil && ctx.Err() == nil && warden.CodeOf(err) != warden.CodeNotLeader {
+			m.cfg.Logger.Warn("failed to update the members of raft", "error", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -71,17 +68,17 @@ func (m *Members) Run(ctx context.Context) {
 	}
 }
 
-// stepTimeout limits each step of Run.
-const stepTimeout = 10 * time.Second
-
 // follow makes all changes of membership that are currently possible.
 func (m *Members) follow(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	members, v, err := m.removeFormer(ctx)
 	if err != nil {
 		return err
 	}
+	// The raise must not reach a former manager, which may be old. It must come before the end of a
+	// demotion, which a paused cluster refuses.
+	raiseErr := m.raiseRules(ctx, v)
 	in := map[string]store.Member{}
 	for _, member := range members {
 		in[member.ID] = member
@@ -118,7 +115,7 @@ func (m *Members) follow(ctx context.Context) error {
 			m.cfg.Logger.Info("demoted a manager", "node_id", n.Id)
 		}
 	}
-	return nil
+	return raiseErr
 }
 
 // removeFormer takes demoted and evicted nodes out of raft. It returns the remaining members, and

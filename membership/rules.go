@@ -29,15 +29,12 @@ func commonRules(managers []*api.Node, reported func(id string) (liveness.Report
 }
 
 // raiseRules raises the cluster's apply version once every manager supports a newer one. It runs
-// only on the leader.
-func (m *Members) raiseRules(ctx context.Context) error {
-	v := m.cfg.Store.View()
+// only on the leader, after the former managers of v have left raft.
+func (m *Members) raiseRules(ctx context.Context, v *store.View) error {
 	known := commonRules(v.Managers(), m.cfg.Reports.Reported, time.Now())
 	if v.Cluster() == nil || known <= v.ApplyVersion() || known < warden.OldestVersion {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-	defer cancel()
 	next := api.Clone(v.Cluster())
 	next.ApplyVersion = known
 	if m.cfg.Complete != nil {
