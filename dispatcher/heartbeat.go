@@ -103,6 +103,11 @@ func (s *session) compareRecord() {
 	s.nameTaken = s.stored && node.GetHostname() != s.description.GetHostname()
 }
 
+// firstWithStrays is the apply version of release 0.6. An earlier worker runs no exclusive tasks,
+// and never says that it has none left, so the exclusive services of its zone must not wait for
+// that. The limit does not rise with warden.OldestVersion.
+const firstWithStrays = 15
+
 // claim returns the session's entry in the report to the leader. It returns nil before the node's
 // first answer, and for a session that only renews the leaf.
 func (s *session) claim() *api.SessionClaim {
@@ -118,7 +123,8 @@ func (s *session) claim() *api.SessionClaim {
 	if !s.stored {
 		c.Description = s.description
 	}
-	c.NoStrays = s.doubted && s.noStrays.Load()
+	runsNoExclusiveTasks := s.description != nil && s.description.GetApplyVersion() < firstWithStrays
+	c.NoStrays = s.doubted && (s.noStrays.Load() || runsNoExclusiveTasks)
 	if c.Leaving = s.leaving; s.left {
 		c.SeenNs = 0
 	}

@@ -54,3 +54,22 @@ func TestAnOlderNodeKeepsItsTasksAndGetsNoNewOne(t *testing.T) {
 		})
 	}
 }
+
+// After a recovery, exclusive services wait until each node has said that it runs no strays.
+func TestOnlyAWorkerWithoutExclusiveTasksNeedNotReportItsStrays(t *testing.T) {
+	for version, want := range map[uint32]bool{warden.ExclusiveVersion - 1: true, warden.ExclusiveVersion: false} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newManager(t, store.Wrap(&api.Node{Id: strings.Repeat("n", warden.IDLength), Hostname: "n", Zone: "default",
+				LeafZone: "default", Strays: api.Strays_STRAYS_ON_NODE}))
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			go m.serve(ctx, &node{describe: func(context.Context) (*api.DescribeReply, error) {
+				return &api.DescribeReply{TimeNs: time.Now().UnixNano(), Description: &api.NodeDescription{Hostname: "n", ApplyVersion: version}}, nil
+			}})
+			time.Sleep(2 * warden.HeartbeatPeriod)
+			if got := m.Claims()[0].NoStrays; got != want {
+				t.Errorf("NoStrays of a silent node of apply version %d = %t, want %t", version, got, want)
+			}
+		})
+	}
+}

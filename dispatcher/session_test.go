@@ -200,10 +200,12 @@ func newManager(t *testing.T, objects ...*api.Object) *manager {
 	if !slices.ContainsFunc(objects, func(o *api.Object) bool { return o.GetZone().GetName() == "default" }) {
 		objects = append(objects, store.Wrap(&api.Zone{Id: warden.NewID(), Name: "default"}))
 	}
-	m.store = storetest.New(t, append(objects,
-		store.Wrap(&api.Node{Id: m.nodeID, Hostname: "n", Role: api.Role_ROLE_WORKER, DesiredRole: api.Role_ROLE_WORKER, LeafRole: api.Role_ROLE_WORKER,
+	if !slices.ContainsFunc(objects, func(o *api.Object) bool { return o.GetNode().GetId() == m.nodeID }) {
+		objects = append(objects, store.Wrap(&api.Node{Id: m.nodeID, Hostname: "n", Role: api.Role_ROLE_WORKER, DesiredRole: api.Role_ROLE_WORKER, LeafRole: api.Role_ROLE_WORKER,
 			Zone: "default", LeafZone: "default", HadIdentity: true, KeyHash: make([]byte, 32), Availability: api.Availability_AVAILABILITY_ACTIVE,
-			Description: &api.NodeDescription{Hostname: "n", ApplyVersion: warden.ApplyVersion}}))...)
+			Description: &api.NodeDescription{Hostname: "n", ApplyVersion: warden.ApplyVersion}}))
+	}
+	m.store = storetest.New(t, objects...)
 	m.Dispatcher = dispatcher.New(dispatcher.Config{
 		NodeID: warden.NewID(), Store: m.store, Logger: slog.New(slog.NewTextHandler(&m.log, nil)),
 		Open: func(string, uint64) (sensitive.Bytes, error) {
