@@ -267,7 +267,7 @@ func (r *Registrar) issueFirst(authority *ca.Authority, n *api.Node, a join.Admi
 }
 
 // issueInto issues the leaf that the record n describes, and stores the leaf in n. Only the CSR's
-// public key is used. mayBeOld is false if the node is known to need no upgrade.
+// public key is used. If mayBeOld is set, the leaf omits what the node's release would refuse.
 func (r *Registrar) issueInto(authority *ca.Authority, n *api.Node, csr *ca.CSR, v *store.View, mayBeOld bool,
 	now time.Time) (*ca.Vetted, error) {
 	request := ca.Request{

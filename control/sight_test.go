@@ -67,7 +67,6 @@ var wholeViews = map[string]string{
 	"namesHidden":         "looks for hidden names in order to remove them",
 	"CharterNotes":        "reads the sealed values of a visible guarded zone, and names only its own secrets",
 	"since":               "reads the charter of a visible guarded zone",
-	"NodeStates":          "adds a node's release to its own state, which the caller of NodeStates may hide",
 	"HandedOut":           "decides on a record for the audit log, and changes no answer",
 	"UnansweredPorts":     "says that a visible service's port answers nowhere, and names no node",
 	"take":                "checks a node's answer for all callers, and names no task",

@@ -104,10 +104,9 @@ func TestRefresh(t *testing.T) {
 
 	old := b.wanted(web)[1]
 	b.changeNode(old.NodeId, func(n *api.Node) { n.Description.ApplyVersion = warden.OldestVersion - 1 })
-	b.node("upgraded", b.token)
 	b.settle()
 	rotate()
-	if x := b.s.View().Task(old.Id); x.DesiredState != api.TaskState_TASK_SHUTDOWN || x.Spec.Secrets[0].Version != 4 {
+	if x := b.s.View().Task(old.Id); x.DesiredState != api.TaskState_TASK_RUNNING || x.Spec.Secrets[0].Version != 5 {
 		t.Errorf("on a node of an older version: %v", x)
 	}
 }

@@ -35,9 +35,9 @@ func (r *reconciler) mayStrand(w *want, t *api.Task) bool {
 	return (!w.paused && w.changed(t, n)) || r.restartNeed(w, t) != firstfiles.None
 }
 
-// canRefresh reports whether the node can bring a task with the spec has to the wanted secrets and
-// configs in place. A node that needs an upgrade takes new values, but may not know another way to
-// tell the program about them.
+// canRefresh reports whether the node can update a task's secrets and configs in place, from the
+// spec has to the spec want. A node that needs an upgrade may not know a changed on-change or
+// signal.
 func (h *host) canRefresh(want, has *api.TaskSpec) bool {
 	if !h.needsUpgrade() {
 		return true

@@ -134,7 +134,7 @@ func (c *Client) Connect(ctx context.Context) (*api.WhoAmIReply, error) {
 // call fails with the error of check, and is not sent. Call Require before the first call.
 func (c *Client) Require(check func(*api.WhoAmIReply) error) { c.require = check }
 
-// use is like useAny, but leaves a manager that c.require refuses.
+// use is like useAny, but does not use a manager that c.require refuses.
 func (c *Client) use(ctx context.Context) (l *link, done func(), err error) {
 	for try := 1; ; try++ {
 		if l, done, err = c.useAny(ctx); err != nil || c.require == nil {

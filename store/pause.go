@@ -11,8 +11,8 @@ import (
 )
 
 // Paused returns nil unless the cluster of v is below warden.OldestVersion. Such a cluster accepts
-// no change, because only the apply knows the rules of its version. The pause ends when the leader
-// raises the version, which needs a report from every manager.
+// no change, because only the code that replays the log has the rules of its version. The pause
+// ends when the leader raises the version, which needs a report from every manager.
 //
 // The error is CodeUnsupported and names the managers that are not upgraded. If there are none, it
 // is CodeUnavailable, because the raise is about to follow.
@@ -28,7 +28,7 @@ func Paused(v *View) error {
 		}
 	}
 	slices.Sort(missing)
-	const ifGone = "If a manager is gone for good, go back to the old release and remove it. " +
+	const ifGone = "If a manager is gone for good, reinstall the old release on the upgraded managers, and remove the lost one. " +
 		"Or stop all managers and run `warden recover` on one, which loses the other managers"
 	from := releases.Of(v.ApplyVersion())
 	if len(missing) == 0 {

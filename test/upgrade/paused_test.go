@@ -85,6 +85,9 @@ func (c *cluster) checkWaiting(w *testcluster.Host) {
 	m.Ctl("service", "create", "--detach", "--name", "late", "--constraint", "node.hostname=="+w.Name, "--stop-grace-period", "0s",
 		"host", "sleep", "100000")
 	testcluster.AwaitOutput(c.t, m, `Pending.*its warden is older`, "service", "ps", "--no-trunc", "late")
+	if _, stderr, code := m.Try("swarm", "ca", "--rotate", "--detach"); code == 0 || !strings.Contains(stderr, w.Name) {
+		c.t.Errorf("swarm ca --rotate = exit %d, %s, want a refusal that names %s", code, stderr, w.Name)
+	}
 
 	keyFile := filepath.Join(w.State, "identity/node.key")
 	before := string(read(c.t, keyFile))

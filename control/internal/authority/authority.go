@@ -3,7 +3,6 @@
 package authority
 
 import (
-	"bytes"
 	"context"
 	"slices"
 	"time"
@@ -15,8 +14,6 @@ import (
 	"warden/clusterhealth"
 	"warden/control/internal/cluster"
 	"warden/control/internal/core"
-	"warden/control/internal/lookup"
-	"warden/control/internal/report"
 	"warden/internal/clients/finding"
 	"warden/store"
 )
@@ -54,16 +51,13 @@ func RotateCA(ctx context.Context, s *core.Call, r *api.RotateCARequest) (*api.C
 		action = "amend root CA"
 	}
 	return cluster.Change(ctx, s, action, func(c *api.Cluster) (bool, error) {
-		v, sameRoot := s.Seen(), bytes.Equal(r.RootCert, c.RootCert)
-		switch old := lookup.AwaitingUpgrade(v.Nodes()); {
+		v := s.Seen()
+		switch {
 		case s.Request.Effect(v) != nil, r.Amends(c) && r.RootChain == nil && len(r.RootCrl) == 0:
 			return false, nil
 		case r.Amends(c):
 			err := s.Cluster.NextCA(ctx, c, r, s.Actor)
 			return !proto.Equal(c, v.Cluster()), err
-		case len(old) > 0 && !sameRoot:
-			return false, warden.Hint(warden.Errorf(warden.CodeUnsupported, op,
-				"these nodes wait for an upgrade, and may refuse another root: %s", report.Some(old)), "upgrade or remove them first")
 		}
 		return true, warden.Wrap(op, s.Cluster.NextCA(ctx, c, r, s.Actor))
 	})

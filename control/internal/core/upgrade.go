@@ -7,8 +7,8 @@ import (
 	"warden/store"
 )
 
-// RulesOf returns the apply version by which a change is judged. A cluster below
-// warden.OldestVersion accepts no change, and the store's refusal says why.
+// RulesOf returns the apply version to check a request against. It is at least
+// warden.OldestVersion, so that a paused cluster answers with the store's refusal.
 func RulesOf(v *store.View) uint32 { return max(v.ApplyVersion(), warden.OldestVersion) }
 
 // ManagersTooOld refuses something that managers of the last release do not support. The code is

@@ -31,7 +31,7 @@ func (s *Survey) convertACLs(h *tar.Header) {
 	for record, attribute := range aclRecords {
 		if text := h.PAXRecords[record]; text != "" && h.PAXRecords[attribute] == "" {
 			value, complete := parseACL(text, h)
-			if s.TextACLs = true; value != nil {
+			if value != nil {
 				h.PAXRecords[attribute] = string(value)
 			}
 			if !complete {

@@ -39,7 +39,6 @@ func Strip(archive io.Reader, n uint8) io.Reader {
 type Survey struct {
 	Findings api.ArchiveFindings
 	HasRoot  bool // an entry describes the volume's root
-	TextACLs bool // an entry has an ACL only as text
 
 	strip    uint64
 	stripped []string // the folders that strip drops

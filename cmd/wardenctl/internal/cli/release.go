@@ -63,7 +63,7 @@ func (d *Daemon) askRelease(ctx context.Context) (verdict func() error) {
 	return sync.OnceValue(func() error { return <-result })
 }
 
-// callIfNewEnough intercepts each call at a socket that has one answer.
+// callIfNewEnough checks the daemon's release for each unary call at a socket.
 func (d *Daemon) callIfNewEnough(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn,
 	call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	if info, isInfo := reply.(*api.InfoReply); isInfo {

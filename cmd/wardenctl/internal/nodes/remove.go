@@ -222,7 +222,7 @@ func stoppages(ctx context.Context, d *cli.Daemon, atTerminal bool) (lines []str
 		return nil, false, err
 	}
 	cluster := clusters[0]
-	if len(cluster.GetApiCaCert()) > 0 { // Without an API CA, nobody has a folder.
+	if len(cluster.GetApiCaCert()) > 0 { // Without an API CA, no Docker client has credentials.
 		operators, err := cli.Listed(ctx, d, api.Kind_KIND_OPERATOR, true, (*api.Object).GetOperator)
 		if err != nil {
 			return nil, false, err
