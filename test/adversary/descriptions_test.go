@@ -34,7 +34,8 @@ func (a *arena) descriptions(t *testing.T) {
 	for i := 0; i < sessions || i < 2*sessions && needsMore(); i++ {
 		opened++
 		ag := thief.NewAgent()
-		ag.Says = &api.NodeDescription{Hostname: "chatterbox", Os: "linux", Arch: "amd64", EngineLabels: map[string]string{"said": fmt.Sprint(i)}}
+		ag.Says = &api.NodeDescription{Hostname: "chatterbox", Os: "linux", Arch: "amd64", ApplyVersion: warden.ApplyVersion,
+			EngineLabels: map[string]string{"said": fmt.Sprint(i)}}
 		for l := range warden.LabelsMax - 1 {
 			ag.Says.EngineLabels[fmt.Sprint(l, strings.Repeat("k", warden.LabelKeyMax-10))] = strings.Repeat(fmt.Sprint(i%10), warden.LabelValueMax)
 		}

@@ -98,7 +98,8 @@ func request(t testing.TB, conn *tls.Conn, token tokens.Token, csr []byte) *api.
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &api.JoinRequest{TokenId: token.ID, Csr: csr, Proof: tokens.Prove(token.Key(), exporter, csr), Hostname: "liar", TimeNs: time.Now().UnixNano(), Version: "test", ApplyVersion: warden.ApplyVersion}
+	return &api.JoinRequest{TokenId: token.ID, Csr: csr, Proof: tokens.Prove(token.Key(), exporter, csr), Hostname: "liar", TimeNs: time.Now().UnixNano(), Version: "test",
+		ApplyVersion: warden.ApplyVersion}
 }
 
 // ask sends a frame at the join door and returns the answer.
@@ -443,7 +444,7 @@ func (a *arena) claims(t *testing.T) {
 	m.CtlIn("for-w1", "secret", "create", "w1-secret", "-")
 	m.CtlIn("for-labelled", "secret", "create", "label-secret", "-")
 	ag := thief.NewAgent()
-	ag.Says = &api.NodeDescription{Hostname: "w1", Os: "linux", Arch: "amd64", NanoCpus: 64e9, MemoryBytes: 1 << 40,
+	ag.Says = &api.NodeDescription{Hostname: "w1", Os: "linux", Arch: "amd64", NanoCpus: 64e9, MemoryBytes: 1 << 40, ApplyVersion: warden.ApplyVersion,
 		EngineLabels: map[string]string{"zone": "pci", "node.zone": "pci", "trusted": "yes", "node.labels.trusted": "yes", "node.role": "manager"}}
 	rogue, _ := a.session(t, "pretender", ag)
 	ag.Await(t, "its session", func(thief.Got) bool { return true })

@@ -368,7 +368,8 @@ type session struct {
 
 func (s *session) Describe(context.Context, *api.DescribeRequest) (*api.DescribeReply, error) {
 	s.asked.Add(1)
-	return &api.DescribeReply{TimeNs: time.Now().UnixNano(), Description: &api.NodeDescription{Hostname: "guest", Os: "linux", Arch: "amd64"}}, nil
+	return &api.DescribeReply{TimeNs: time.Now().UnixNano(), Description: &api.NodeDescription{Hostname: "guest", Os: "linux", Arch: "amd64",
+		ApplyVersion: warden.ApplyVersion}}, nil
 }
 
 func (s *session) Evict(context.Context, *api.EvictRequest) (*api.EvictReply, error) {

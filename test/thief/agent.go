@@ -16,6 +16,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"warden"
 	"warden/api"
 	"warden/ca"
 	"warden/test/testcluster"
@@ -44,7 +45,8 @@ type Got struct {
 // NewAgent returns an agent that says of itself what a small node would.
 func NewAgent() *Agent {
 	return &Agent{got: Got{Tasks: map[string]bool{}, Secrets: map[string]bool{}},
-		Says: &api.NodeDescription{Hostname: "thief", Os: "linux", Arch: "amd64", NanoCpus: 2e9, MemoryBytes: 1 << 30}}
+		Says: &api.NodeDescription{Hostname: "thief", Os: "linux", Arch: "amd64", NanoCpus: 2e9, MemoryBytes: 1 << 30,
+			ApplyVersion: warden.ApplyVersion}}
 }
 
 // Got returns what the agent was sent until now.
