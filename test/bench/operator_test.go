@@ -16,6 +16,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/test/localtest"
 	"warden/test/testcluster"
 )
 
@@ -34,6 +35,7 @@ func newDesk(c *cluster) *desk {
 	d := &desk{b: b, program: testcluster.Program(b, "cmd/wardenctl"), config: filepath.Join(dir, "config"), host: "unix://" + socket}
 	server := grpc.NewServer()
 	api.RegisterControlServer(server, c.leader().m.Control().As(&api.Actor{Kind: "uid", Name: "0"}))
+	api.RegisterLocalServer(server, localtest.CurrentDaemon{})
 	go server.Serve(must[net.Listener](b)(net.Listen("unix", socket))) // ends with Stop
 	b.Cleanup(server.Stop)
 	return d

@@ -18,6 +18,7 @@ import (
 	"warden/control"
 	"warden/store"
 	"warden/store/storetest"
+	"warden/test/localtest"
 )
 
 const fullNodes, fullServices, fullTasks = 1_000, 200, 10_000
@@ -78,6 +79,7 @@ func fullSize(t testing.TB) (socket string, s *store.Store, last *api.Task) {
 	server := grpc.NewServer()
 	manager := control.New(control.Config{NodeID: self, ClusterID: clusterID, Store: s, Cluster: present{}, Logger: slog.New(slog.DiscardHandler)})
 	api.RegisterControlServer(server, manager.As(&api.Actor{Kind: "uid", Name: "0", Via: self}))
+	api.RegisterLocalServer(server, localtest.CurrentDaemon{})
 	go server.Serve(l) // ends with Stop
 	t.Cleanup(server.Stop)
 	return socket, s, last
