@@ -14,9 +14,6 @@ import (
 // change of the leader, an upgrade or a restore. It runs while this manager leads. It wakes every
 // minute, and on a change of the cluster's record.
 func (m *Manager) keepFingerprints(ctx context.Context) {
-	if !awaitRaise(ctx, m.store) {
-		return
-	}
 	w := m.store.Watch(api.Kind_KIND_CLUSTER)
 	defer w.Close()
 	for {

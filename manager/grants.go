@@ -18,9 +18,6 @@ const endGrantsRetry = 5 * time.Second
 // command, but the command writes the audit record and revokes the tokens that the grant has
 // minted.
 func endGrants(ctx context.Context, s *store.Store, actor *api.Actor, logger *slog.Logger) {
-	if !awaitRaise(ctx, s) {
-		return
-	}
 	w := s.Watch(api.Kind_KIND_OPERATOR)
 	defer w.Close()
 	for {

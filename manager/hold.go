@@ -18,30 +18,21 @@ const (
 	listsTime   = 10 * time.Second // for all nodes together
 )
 
-// awaitResume waits until the cluster is neither paused nor held. It returns false if ctx ends
-// first.
-func (m *Manager) awaitResume(ctx context.Context) bool {
-	return awaitRaise(ctx, m.store) && awaitCluster(ctx, m.store, func(v *store.View) bool { return !v.Held() })
-}
-
-// awaitRaise waits until the cluster has reached warden.OldestVersion, and returns false if ctx
-// ends first. The store refuses all changes until then, so each loop of the leader that proposes
-// changes begins with this call. The version never falls again.
-func awaitRaise(ctx context.Context, s *store.Store) bool {
-	return awaitCluster(ctx, s, func(v *store.View) bool { return store.Paused(v) == nil })
-}
-
-// awaitCluster waits for a record of the cluster with which isReady is true.
-func awaitCluster(ctx context.Context, s *store.Store, isReady func(*store.View) bool) bool {
-	w := s.Watch(api.Kind_KIND_CLUSTER)
+// awaitCluster waits for a record of the cluster with which isReady is true. It returns false if
+// ctx ends first.
+func (m *Manager) awaitCluster(ctx context.Context, isReady func(*store.View) bool) bool {
+	w := m.store.Watch(api.Kind_KIND_CLUSTER)
 	defer w.Close()
-	for !isReady(s.View()) {
+	for !isReady(m.store.View()) {
 		if _, err := w.Next(ctx); err != nil {
 			return false
 		}
 	}
 	return true
 }
+
+func isRaised(v *store.View) bool  { return store.Paused(v) == nil }
+func isResumed(v *store.View) bool { return !v.Held() }
 
 // forecast implements control.Config.Forecast. A held cluster has one manager, so this manager has
 // the sessions of all nodes.

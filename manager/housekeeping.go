@@ -14,9 +14,6 @@ import (
 // housekeeping runs once a minute while this manager leads. It removes expired data, and retries
 // operations that may have become possible.
 func (m *Manager) housekeeping(ctx context.Context) {
-	if !awaitRaise(ctx, m.store) {
-		return
-	}
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
 	ager := &auditAger{store: m.store, actor: store.System("housekeeping", m.cfg.NodeID)}

@@ -236,7 +236,9 @@ func Start(cfg Config) (*Manager, error) {
 	m.images = &peers.Images{Peers: m.peers, Own: m.dispatcher.Images, Claim: claim}
 	m.outputs = &peers.Outputs{Peers: m.peers, Own: m.dispatcher.Collect, Claim: claim}
 	m.control = control.New(control.Config{
-		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Propose: m.propose, Cluster: controlled{m, m.members, m.keys, m.logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
+		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Propose: m.propose,
+		Cluster: controlled{m, m.members, m.keys, m.logs, checks, volumes, m.images}, Address: completed,
+		Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
 		Resolve: (&image.Client{Mirrors: cfg.Mirrors}).Resolve, LogIn: image.LogIn, Paused: m.paused,
 		Explain: orchestrator.Explain, Gaps: orchestrator.Gaps,
 		Obstacle: cfg.Obstacle, WithholdVote: m.members.WithholdVote, KeepsHistory: m.members.KeepsHistory, OpenExec: (&peers.Execs{Peers: m.peers, Own: m.dispatcher.OpenExec}).Open,
@@ -493,12 +495,25 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 	m.lease.Begin()
 	m.reporter.Ask()
 	var loops sync.WaitGroup
+	loops.Go(func() { m.members.Run(ctx) })
+	loops.Go(func() { m.leader.Run(ctx) })
+	loops.Go(func() { m.clocks.Yield(ctx, m.store) })
 	loops.Go(func() {
-		if !m.awaitResume(ctx) {
+		// The loops below propose changes, which the store refuses until the cluster has reached
+		// warden.OldestVersion. The version never falls again.
+		if !m.awaitCluster(ctx, isRaised) {
 			return
 		}
+		loops.Go(func() { m.housekeeping(ctx) })
+		loops.Go(func() { m.keepFingerprints(ctx) })
+		loops.Go(func() { endGrants(ctx, m.store, store.System("grants", m.cfg.NodeID), m.logger) })
+		loops.Go(func() { m.rotateDue(ctx) })
+		loops.Go(func() { m.tendWorkloadCA(ctx) })
 		// The loops below remove images, nodes and tasks. They start only after the hold, because
 		// the state of a restored cluster may be outdated until then.
+		if !m.awaitCluster(ctx, isResumed) {
+			return
+		}
 		loops.Go(func() { m.tidyImages(ctx) })
 		loops.Go(func() { m.endRotations(ctx) })
 		loops.Go(func() { m.stepWorkloadCA(ctx) })
@@ -506,14 +521,6 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 		loops.Go(func() { m.control.Renew(ctx, m.outputs.Collect) })
 		err = m.newOrchestrator().Run(ctx)
 	})
-	loops.Go(func() { m.members.Run(ctx) })
-	loops.Go(func() { m.housekeeping(ctx) })
-	loops.Go(func() { m.keepFingerprints(ctx) })
-	loops.Go(func() { endGrants(ctx, m.store, store.System("grants", m.cfg.NodeID), m.logger) })
-	loops.Go(func() { m.leader.Run(ctx) })
-	loops.Go(func() { m.rotateDue(ctx) })
-	loops.Go(func() { m.tendWorkloadCA(ctx) })
-	loops.Go(func() { m.clocks.Yield(ctx, m.store) })
 	for m.store.IsLeader() && m.store.Term() == term && ctx.Err() == nil {
 		select {
 		case <-ctx.Done():

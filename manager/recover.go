@@ -108,9 +108,6 @@ func answering(ctx context.Context, cfg Config, v *store.View, managers []*api.N
 
 // rotateDue performs the key rotations that an earlier leader or a recovery left pending.
 func (m *Manager) rotateDue(ctx context.Context) {
-	if !awaitRaise(ctx, m.store) {
-		return
-	}
 	for {
 		// Wait until the clocks allow this leader to commit changes.
 		if now, err := m.clocks.CommandTime(ctx, m.store); err == nil && m.store.View().CheckTime(now) == nil {

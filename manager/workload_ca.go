@@ -16,9 +16,6 @@ import (
 // tendWorkloadCA runs while this manager leads. It creates the workload CA and starts its rotations
 // when they are due. It checks the state after each relevant change, and once a minute.
 func (m *Manager) tendWorkloadCA(ctx context.Context) {
-	if !awaitRaise(ctx, m.store) {
-		return
-	}
 	w := m.store.Watch(api.Kind_KIND_CLUSTER, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_SERVICE, api.Kind_KIND_ZONE)
 	defer w.Close()
 	matters := func(k store.Key) bool {
