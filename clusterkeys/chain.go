@@ -57,16 +57,10 @@ func checkNodesFollow(v *store.View, c *api.Cluster, next *CA) error {
 	if bytes.Equal(next.root, c.RootCert) && !gainsConstraint {
 		return nil
 	}
-	var old []string
-	for _, n := range v.Nodes() {
-		if n.NeedsUpgrade() {
-			old = append(old, n.Hostname)
-		}
-	}
+	old := api.AwaitingUpgrade(v.Nodes())
 	if len(old) == 0 {
 		return nil
 	}
-	slices.Sort(old)
 	const named = 5
 	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "these nodes need an upgrade, and might refuse the new CA: %s",
 		namelist.Some(old, named)), "upgrade and start them first, or remove them")

@@ -11,7 +11,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/control/internal/lookup"
 	"warden/control/internal/report"
 	"warden/internal/clients/finding"
 	"warden/store"
@@ -106,7 +105,7 @@ func replaceCA(ctx context.Context, s *core.Call, v *store.View, c *api.Cluster,
 			c.RootKeyPlace() + ": " + c.HowToRotateIssuing(), outsiders}
 	}
 	const replaceRoot = "replace the root CA, which is not valid yet: no node gets a certificate until then. "
-	if old := lookup.AwaitingUpgrade(v.Nodes()); len(old) > 0 {
+	if old := api.AwaitingUpgrade(v.Nodes()); len(old) > 0 {
 		return nil, []string{replaceRoot + "First upgrade or remove these nodes, which may refuse another root: " + report.Some(old)}
 	}
 	if c.GetRootPlace() != api.RootPlace_ROOT_PLACE_STATE {

@@ -5,7 +5,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/control/internal/lookup"
 	"warden/control/internal/report"
 	"warden/internal/clients/finding"
 )
@@ -14,7 +13,7 @@ import (
 // Nodes switch to the port with their next keys. The store validates the port. Errors:
 // CodeUnsupported if a node waits for an upgrade.
 func moveDataPath(op string, c *api.Cluster, nodes []*api.Node, port uint32) error {
-	if old := lookup.AwaitingUpgrade(nodes); len(old) > 0 {
+	if old := api.AwaitingUpgrade(nodes); len(old) > 0 {
 		return warden.Hint(warden.Errorf(warden.CodeUnsupported, op,
 			"these nodes wait for an upgrade, and may ignore the data path port: %s", report.Some(old)),
 			"upgrade or remove the nodes first")

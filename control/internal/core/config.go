@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 
+	"warden"
 	"warden/api"
 	"warden/audit"
 	"warden/internal/sensitive"
@@ -122,3 +123,6 @@ type Config struct {
 	// Audit may be left empty.
 	Audit AuditConfig
 }
+
+// ErrNoRelay refuses a call that needs a node, if the Config lacks the function that asks it.
+var ErrNoRelay = warden.Errorf(warden.CodeUnsupported, "", "this manager cannot ask nodes")

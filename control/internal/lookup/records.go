@@ -153,14 +153,3 @@ func VolumesOf(v *store.View, ref, nodeRef string) ([]*api.Volume, error) {
 	})
 	return found, nil
 }
-
-// AwaitingUpgrade returns the sorted host names of those nodes that wait for an upgrade.
-func AwaitingUpgrade(nodes []*api.Node) (names []string) {
-	for _, n := range nodes {
-		if n.NeedsUpgrade() {
-			names = append(names, n.Hostname)
-		}
-	}
-	slices.Sort(names)
-	return names
-}

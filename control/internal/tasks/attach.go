@@ -64,7 +64,7 @@ func Attach(s *core.Call, from core.ExecStream, asked *api.ExecStart) error {
 // that waits for a node passes.
 func (e *execution) checkAttach(v *store.View) error {
 	if e.call.OpenExec == nil {
-		return errNoRelay
+		return core.ErrNoRelay
 	}
 	if err := e.locate(v); err != nil {
 		return err

@@ -15,7 +15,7 @@ func Copy(s *core.Call, from core.ExecStream, asked *api.ExecStart) error {
 	e.start.Copy, e.start.Stdin, e.start.Terminal = files, files.Direction == api.FileCopy_IN, nil
 	check := func(v *store.View) error {
 		if s.OpenExec == nil {
-			return errNoRelay
+			return core.ErrNoRelay
 		}
 		return e.checkRun(v, "cp")
 	}

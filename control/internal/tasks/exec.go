@@ -105,7 +105,7 @@ func (e *execution) locate(v *store.View) error {
 // checkExec finds the task, and returns why the command cannot run in it according to v.
 func (e *execution) checkExec(v *store.View) error {
 	if e.call.OpenExec == nil {
-		return errNoRelay
+		return core.ErrNoRelay
 	}
 	return e.checkRun(v, "exec")
 }

@@ -39,7 +39,7 @@ func SignalTask(ctx context.Context, s *core.Call, r *api.SignalRequest) (*api.S
 // zone that forbids exec allows signals, because an update of the service sends them too.
 func (t *target) checkSignal(v *store.View) error {
 	if t.call.Signal == nil {
-		return errNoRelay
+		return core.ErrNoRelay
 	}
 	if err := t.find(v); err != nil {
 		return err

@@ -47,9 +47,6 @@ func (t *target) find(v *store.View) error {
 	return nil
 }
 
-// errNoRelay is the answer of a server whose configuration has no way to reach nodes.
-var errNoRelay = warden.Errorf(warden.CodeUnsupported, "", "this manager cannot ask nodes")
-
 // errNoNode is the answer for a task that is not placed.
 var errNoNode = warden.Hint(warden.Errorf(warden.CodeConflict, "", "the task has no node"), hintTasks)
 

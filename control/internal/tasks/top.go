@@ -30,7 +30,7 @@ func Top(s *core.Call, from core.ExecStream, asked *api.ExecStart) error {
 // checkTop finds the task, and returns why the caller cannot list its processes according to v.
 func (e *execution) checkTop(v *store.View) error {
 	if e.call.OpenExec == nil {
-		return errNoRelay
+		return core.ErrNoRelay
 	}
 	if err := e.locate(v); err != nil {
 		return err

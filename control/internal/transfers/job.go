@@ -58,7 +58,7 @@ type job struct {
 func run(ctx context.Context, s *core.Call, purpose string, r *api.VolumeTransferRequest, send func(*api.TransferOutput) error,
 	work func(*job) error) error {
 	if s.OpenTransfer == nil {
-		return warden.Errorf(warden.CodeUnsupported, "", "this manager cannot ask nodes")
+		return core.ErrNoRelay
 	}
 	done, room := s.Limits.Transfers.Try(s.Who(), 1)
 	if !room {

@@ -48,7 +48,7 @@ func Usage(ctx context.Context, s *core.Call, r *api.UsageRequest, send func(*ap
 		return err
 	}
 	if s.NodeUsage == nil {
-		return warden.Errorf(warden.CodeUnsupported, op, "this manager cannot ask nodes")
+		return core.ErrNoRelay
 	}
 	var sending sync.Mutex
 	asking, ctx := errgroup.WithContext(ctx)

@@ -36,7 +36,7 @@ func VerifyZone(ctx context.Context, s *core.Call, r *api.VerifyZoneRequest, sen
 	case len(r.Nonce) != guard.NonceBytes:
 		return warden.Errorf(warden.CodeInvalid, op, "the nonce must have %d bytes", guard.NonceBytes)
 	case s.Attest == nil:
-		return warden.Errorf(warden.CodeUnsupported, op, "this manager cannot ask nodes")
+		return core.ErrNoRelay
 	}
 	if v.Held() { // `zone push` asks right after the approvals.
 		nodes.AwaitApproved(ctx, s)

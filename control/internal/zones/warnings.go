@@ -6,7 +6,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/control/internal/lookup"
 	"warden/control/internal/report"
 	"warden/internal/keys/nameclash"
 	"warden/store"
@@ -153,7 +152,7 @@ func servicesWhere(v *store.View, meets func(*api.Service) bool) (names []string
 // unenforced warns of the zone's nodes that wait for an upgrade.
 func unenforced(v *store.View, z *api.Zone) []string {
 	nodes := slices.DeleteFunc(slices.Clone(v.Nodes()), func(n *api.Node) bool { return n.Zone != z.Name })
-	return report.Line("these nodes may not enforce the zone's rules until they are upgraded: ", lookup.AwaitingUpgrade(nodes), "")
+	return report.Line("these nodes may not enforce the zone's rules until they are upgraded: ", api.AwaitingUpgrade(nodes), "")
 }
 
 // setuidWarnings returns the warnings for a change of a zone's rule for set-uid programs. They name
