@@ -19,7 +19,8 @@ func TestMain(m *testing.M) { leaktest.Main(m) }
 func TestMoveCountsForOneRecord(t *testing.T) {
 	node := &api.Node{Id: warden.NewID(), Hostname: "n", Role: api.Role_ROLE_WORKER, DesiredRole: api.Role_ROLE_WORKER, Zone: "default", LeafZone: "default", NextZone: "pci",
 		KeyHash: storetest.Hash(), Availability: api.Availability_AVAILABILITY_ACTIVE}
-	s := storetest.New(t, store.Wrap(node), store.Wrap(storetest.Zone("default")), store.Wrap(storetest.Zone("pci")), store.Wrap(&api.Cluster{Id: warden.NewID(), ApplyVersion: warden.ApplyVersion}))
+	s := storetest.New(t, store.Wrap(node), store.Wrap(storetest.Zone("default")), store.Wrap(storetest.Zone("pci")),
+		store.Wrap(&api.Cluster{Id: warden.NewID(), ApplyVersion: warden.ApplyVersion}))
 	r := admission.New(admission.Config{NodeID: warden.NewID(), Store: s, Propose: s.Propose, CatchUp: func(context.Context) error { return nil }, Logger: slog.New(slog.DiscardHandler)})
 	asked := s.View().Node(node.Id)
 	back := api.Clone(asked)

@@ -45,8 +45,11 @@ type Request struct {
 	oidc         *api.OIDCRequest
 }
 
+// Dialer opens a TCP connection to a manager.
+type Dialer func(ctx context.Context, addr string) (net.Conn, error)
+
 // Join asks the manager at addr for an identity. It waits at most JoinTimeout, and does not retry
-// after a failure. dial opens the TCP connection; if it is nil, Join uses a net.Dialer.
+// after a failure. If dial is nil, Join uses a net.Dialer.
 //
 // The returned grant is authentic. It comes from a manager that knows t and has a chain to the root
 // that t pins. Its leaf is for req.Key and for the ID, role, zone and cluster that the grant names.
@@ -56,7 +59,7 @@ type Request struct {
 // differ; CodeUnavailable and CodeTimeout if nobody answers; any error with which the manager
 // refuses. After CodeTimeout the node may or may not have been created. It is safe to retry with
 // the same key.
-func Join(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error)) (*api.JoinGrant, error) {
+func Join(ctx context.Context, addr string, t tokens.Token, req Request, dial Dialer) (*api.JoinGrant, error) {
 	if err := hostname.Check(req.Hostname); err != nil {
 		return nil, warden.Wrap("joining", err)
 	}
@@ -66,14 +69,14 @@ func Join(ctx context.Context, addr string, t tokens.Token, req Request, dial fu
 // Withdraw undoes the join that was made with this token and key. Any manager can do it. The node's
 // record is removed, and the token gets its use back. Withdraw fails if the node has ever had a
 // session.
-func Withdraw(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error)) error {
+func Withdraw(ctx context.Context, addr string, t tokens.Token, req Request, dial Dialer) error {
 	req.withdraw = true
 	_, err := join(ctx, addr, t, req, dial)
 	return err
 }
 
 // join makes one attempt.
-func join(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error)) (*api.JoinGrant, error) {
+func join(ctx context.Context, addr string, t tokens.Token, req Request, dial Dialer) (*api.JoinGrant, error) {
 	op := "joining through " + addr
 	grant, manager, err := ask(ctx, addr, t, req, dial)
 	if err != nil {
@@ -117,7 +120,7 @@ func (s *shown) parseChain(ders [][]byte) ([]*x509.Certificate, error) {
 
 // ask sends one request over a new connection. It returns the grant, whose MAC it has checked, and
 // the manager's certificates.
-func ask(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error)) (*api.JoinGrant, *shown, error) {
+func ask(ctx context.Context, addr string, t tokens.Token, req Request, dial Dialer) (*api.JoinGrant, *shown, error) {
 	ctx, cancel := context.WithTimeout(ctx, warden.JoinTimeout)
 	defer cancel()
 	if _, err := ca.KeyHash(req.Key.Public()); err != nil {

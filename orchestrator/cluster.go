@@ -227,7 +227,8 @@ func sameNode(a, b *api.Node) bool {
 	return a.GetHostname() == b.GetHostname() && a.EffectiveRole() == b.EffectiveRole() && a.GetZone() == b.GetZone() && a.GetNextZone() == b.GetNextZone() && a.GetIp() == b.GetIp() &&
 		a.GetStrays() == b.GetStrays() &&
 		a.GetAvailability() == b.GetAvailability() && maps.Equal(a.GetLabels(), b.GetLabels()) &&
-		d.GetOs() == e.GetOs() && d.GetArch() == e.GetArch() && d.GetArchVariant() == e.GetArchVariant() && maps.Equal(d.GetEngineLabels(), e.GetEngineLabels()) &&
+		d.GetOs() == e.GetOs() && d.GetArch() == e.GetArch() && d.GetArchVariant() == e.GetArchVariant() &&
+		maps.Equal(d.GetEngineLabels(), e.GetEngineLabels()) &&
 		d.GetNanoCpus() == e.GetNanoCpus() && d.GetMemoryBytes() == e.GetMemoryBytes() && maps.Equal(d.GetGenericResources(), e.GetGenericResources()) &&
 		abilities(d) == abilities(e) && reach(d) == reach(e) && trouble(d) == trouble(e) && connects(a) == connects(b) && d.GetNetwork().GetTrouble() == e.GetNetwork().GetTrouble() &&
 		a.NeedsUpgrade() == b.NeedsUpgrade() && d.GetGuard().GetTrouble() == e.GetGuard().GetTrouble() && proto.Equal(d.WorstDisk(), e.WorstDisk())

@@ -98,8 +98,8 @@ func request(t testing.TB, conn *tls.Conn, token tokens.Token, csr []byte) *api.
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &api.JoinRequest{TokenId: token.ID, Csr: csr, Proof: tokens.Prove(token.Key(), exporter, csr), Hostname: "liar", TimeNs: time.Now().UnixNano(), Version: "test",
-		ApplyVersion: warden.ApplyVersion}
+	return &api.JoinRequest{TokenId: token.ID, Csr: csr, Proof: tokens.Prove(token.Key(), exporter, csr),
+		Hostname: "liar", TimeNs: time.Now().UnixNano(), Version: "test", ApplyVersion: warden.ApplyVersion}
 }
 
 // ask sends a frame at the join door and returns the answer.

@@ -191,7 +191,8 @@ func (c *networked) upgrade(h *bed.Host) {
 // awaitWell waits until all nodes are connected and all managers are reachable.
 func (c *networked) awaitWell() {
 	c.t.Helper()
-	testcluster.AwaitOutput(c.t, c.m[0], `^(Ready (Leader|Reachable)\n){3}(Ready|Waiting \(upgrade\)) \n$`, "node", "ls", "--format", "{{.Status}} {{.ManagerStatus}}")
+	testcluster.AwaitOutput(c.t, c.m[0], `^(Ready (Leader|Reachable)\n){3}(Ready|Waiting \(upgrade\)) \n$`,
+		"node", "ls", "--format", "{{.Status}} {{.ManagerStatus}}")
 }
 
 // networkVersions returns the version of each network process that runs on a host.
