@@ -13,9 +13,10 @@ import (
 
 // mode is a way to run tests. test/tiers.txt says which tests run in each mode, and why.
 type mode struct {
-	name  string
-	lane  int
-	flags string // of `go test`
+	name string
+	// The tests without a turn run in lane, and the others in turnLane.
+	lane, turnLane int
+	flags          string // of `go test`
 	// cgo is the value of CGO_ENABLED. With "0", a mode reuses the packages that `make build`
 	// compiled.
 	cgo string
@@ -26,19 +27,49 @@ const defaultMode, raceMode, plainMode = "units", "race", "plain"
 // Three lanes run side by side. Each lane runs its modes in the order of this list.
 //
 // A cluster uses processor time as long as it exists, for heartbeats, polls and a test's traffic.
-// Running more clusters at once makes each last longer, which costs more in total. So in the tiers,
-// only the second and third lanes run the stories. The first lane mostly compiles, and runs unit
-// tests and the check. It uses the processors while the clusters wait.
+// Running more clusters at once makes each last longer, which costs more in total. So the first
+// lane begins with the unit tests, which use the processors while the clusters wait. It then takes
+// the stories of the turn, so that the lanes end at about the same time.
 var modes = []mode{
-	{quick, 0, "-p 6", "0"},
-	{raceMode, 0, "-race -p 3", "1"},
-	{defaultMode, 0, "-p 3", "0"},
-	{"clusters", 1, "-p 1", "0"},
-	{"guests", 2, "-p 2", "0"},
-	{"greedy", 2, "-race -p 1", "1"},
-	{plainMode, 2, "", "0"},
-	{"cgo", 2, "", "1"},
-	{"peers", 2, "-short -vet=all", "0"},
+	{quick, 0, 0, "-p 6", "0"},
+	{raceMode, 0, 0, "-race -p 3", "1"},
+	{defaultMode, 0, 0, "-p 3", "0"},
+	{"clusters", 1, 0, "-p 1", "0"},
+	{"guests", 2, 2, "-p 2", "0"},
+	{"greedy", 2, 2, "-race -p 1", "1"},
+	{plainMode, 2, 2, "", "0"},
+	{"cgo", 2, 2, "", "1"},
+	{"peers", 2, 2, "-short -vet=all", "0"},
+}
+
+// A batch is the tests of one mode and one turn. Batches share no test program, so a program has
+// the same cost whichever turns a run takes.
+type batch struct {
+	mode
+	turn string // empty for the tests without a turn
+}
+
+// batches returns all batches, in the order in which they start.
+func batches() (all []batch) {
+	for _, m := range modes {
+		all = append(all, batch{mode: m})
+		m.lane = m.turnLane
+		for _, turn := range turns {
+			all = append(all, batch{m, turn})
+		}
+	}
+	return all
+}
+
+func (b batch) has(t test) bool { return t.mode.name == b.name && t.turn.name == b.turn }
+
+func (b batch) String() string { return batchName(b.name, b.turn) }
+
+func batchName(mode, turn string) string {
+	if turn == "" {
+		return mode
+	}
+	return mode + "," + turn
 }
 
 const lanes = 3
@@ -64,13 +95,13 @@ func plan(all, chosen []test, goTest []string, wrapper, work string, cpu *meter)
 	chosen = slices.Clone(chosen)
 	slices.SortStableFunc(chosen, func(a, b test) int { return cmp.Or(a.mode.line, math.MaxInt) - cmp.Or(b.mode.line, math.MaxInt) })
 	commands := make([][]command, lanes)
-	for _, m := range modes {
+	for _, b := range batches() {
 		var modules []string
 		// the folders with tests of other tiers than the first
 		beyondFirst := map[string]bool{}
 		dirs, names := map[string][]string{}, map[string][]string{} // by module, and by folder
 		for _, t := range chosen {
-			if t.mode.name != m.name {
+			if !b.has(t) {
 				continue
 			}
 			if dirs[t.module] == nil {
@@ -83,11 +114,11 @@ func plan(all, chosen []test, goTest []string, wrapper, work string, cpu *meter)
 			beyondFirst[t.dir] = beyondFirst[t.dir] || t.tier.name != firstTier
 		}
 		for _, module := range modules {
-			picks := filepath.Join(work, m.name)
-			c := command{name: fmt.Sprintf("the tests of mode %s in %s", m.name, filepath.Join(module, "go.mod")), dir: module}
-			c.account = cpu.account(fmt.Sprintf("compiling and linking (%s)", m.name))
-			c.env = []string{"CGO_ENABLED=" + m.cgo}
-			c.argv = slices.Concat(goTest, strings.Fields(m.flags), []string{"-exec", fmt.Sprintf("%s '%s' -picks '%s'", wrapper, self, picks)})
+			picks := filepath.Join(work, b.String())
+			c := command{name: fmt.Sprintf("the tests of mode %s in %s", b, filepath.Join(module, "go.mod")), dir: module}
+			c.account = cpu.account(fmt.Sprintf("compiling and linking (%s)", b))
+			c.env = []string{"CGO_ENABLED=" + b.cgo}
+			c.argv = slices.Concat(goTest, strings.Fields(b.flags), []string{"-exec", fmt.Sprintf("%s '%s' -picks '%s'", wrapper, self, picks)})
 			for _, dir := range dirs[module] {
 				rel, err := filepath.Rel(module, dir)
 				if err == nil && len(names[dir]) < total[dir] {
@@ -97,14 +128,14 @@ func plan(all, chosen []test, goTest []string, wrapper, work string, cpu *meter)
 					err = pick(picks, dir, hiddenFile, firstHidden(work))
 				}
 				if err == nil {
-					err = pick(picks, dir, accountFile, cpu.account(fmt.Sprintf("%s (%s)", packages[dir], m.name)))
+					err = pick(picks, dir, accountFile, cpu.account(fmt.Sprintf("%s (%s)", packages[dir], b)))
 				}
 				if err != nil {
 					return nil, err
 				}
 				c.argv = append(c.argv, "./"+strings.TrimPrefix(rel, "."))
 			}
-			commands[m.lane] = append(commands[m.lane], c)
+			commands[b.lane] = append(commands[b.lane], c)
 		}
 	}
 	return commands, nil

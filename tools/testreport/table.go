@@ -64,13 +64,15 @@ func classify(tests []test, table string) error {
 			rules = &tierRules
 		} else if words[0] == quick || words[0] == slow {
 			rules = &paceRules
-		} else if slices.Contains(turns, words[0]) {
+		} else if slices.Contains(turns, words[0]) || words[0] == everyTurn {
 			rules = &turnRules
 		} else if !slices.ContainsFunc(modes, func(m mode) bool { return m.name == words[0] }) {
 			return fmt.Errorf("line %d: %q is not a tier, a mode, a pace or a turn", line, words[0])
 		}
 		var paths []string
-		if rules == &turnRules {
+		if words[0] == everyTurn {
+			words[0] = ""
+		} else if rules == &turnRules {
 			at := slices.Index(words, pathsMark)
 			if at < 0 || at == len(words)-1 {
 				return fmt.Errorf("line %d: want %q and paths after the tests of a turn", line, pathsMark)

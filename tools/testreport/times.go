@@ -43,7 +43,7 @@ func (r *report) printTimes(total time.Duration) {
 		packages := map[string]span{}
 		for _, t := range r.planned {
 			if e, ok := r.ended[t.id()]; ok && t.tier.name == tier {
-				name := fmt.Sprintf("%s (%s)", t.pkg, t.mode.name)
+				name := fmt.Sprintf("%s (%s)", t.pkg, batchName(t.mode.name, t.turn.name))
 				whole, packages[name] = whole.with(r.began[t.id()], e.Time), packages[name].with(r.began[t.id()], e.Time)
 			}
 		}

@@ -121,6 +121,34 @@ func TestSelectTests(t *testing.T) {
 	}
 }
 
+// TestATurnHasItsOwnPrograms wants the turn's part of a package in a command of its own.
+func TestATurnHasItsOwnPrograms(t *testing.T) {
+	all := []test{{name: "TestCore"}, {name: "TestOne"}, {name: "TestRest"}}
+	for i := range all {
+		all[i].module, all[i].dir, all[i].pkg = ".", ".", "m"
+	}
+	if err := classify(all, "clusters . *\nalways . TestCore\nturn1 . TestOne if a\nturn2 . * if b"); err != nil {
+		t.Fatal(err)
+	}
+	work := t.TempDir()
+	commands, err := plan(all, selectTests(all, tiers, turn{name: "turn2"}, nil).chosen, nil, "env", work, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(commands[0]) != 1 || len(commands[1]) != 1 || len(commands[2]) != 0 {
+		t.Errorf("plan() = %+v, want one command in each of the first two lanes", commands)
+	}
+	for batch, want := range map[string]string{"clusters": "^(TestCore)$", "clusters,turn1": "", "clusters,turn2": "^(TestRest)$"} {
+		folder, err := pickFolder(filepath.Join(work, batch), ".")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := os.ReadFile(filepath.Join(folder, patternFile)); string(got) != want {
+			t.Errorf("the batch %s runs %q, want %q", batch, got, want)
+		}
+	}
+}
+
 // TestCIRunsEachTestOnce checks the project's own table. Over the three turns, each test runs once,
 // and a quick test runs again only for the race detector.
 func TestCIRunsEachTestOnce(t *testing.T) {
