@@ -52,7 +52,8 @@ func start(lanes [][]command, env []string) (output io.Reader, wait func() error
 	}
 }
 
-// run runs the command, and passes each line of its output to out in a single write.
+// run runs the command, and passes each line of its output to out in a single write. It adds the
+// command's name to each event of `go test -json`.
 func (c command) run(env []string, out io.Writer) error {
 	cmd := exec.Command(c.argv[0], c.argv[1:]...)
 	cmd.Dir, cmd.Stderr = c.dir, os.Stderr
@@ -77,6 +78,8 @@ func (c command) run(env []string, out io.Writer) error {
 		line = strings.TrimSuffix(line, "\n")
 		if c.isCheck {
 			printed = append(printed, line)
+		} else if fields, isEvent := strings.CutPrefix(line, "{"); isEvent {
+			line = fmt.Sprintf(`{"Command":%q,%s`, c.name, fields)
 		}
 		// A write fails only after the report has failed. The command's output must still be
 		// drained.

@@ -29,7 +29,8 @@ const defaultMode, raceMode, plainMode = "units", "race", "plain"
 // A cluster uses processor time as long as it exists, for heartbeats, polls and a test's traffic.
 // Running more clusters at once makes each last longer, which costs more in total. So the first
 // lane begins with the unit tests, which use the processors while the clusters wait. It then takes
-// the stories of the turn, so that the lanes end at about the same time.
+// the stories of the turn, so that the lanes end at about the same time. The check comes last
+// there.
 var modes = []mode{
 	{quick, 0, 0, "-p 6", "0"},
 	{raceMode, 0, 0, "-race -p 3", "1"},

@@ -15,9 +15,15 @@ type event struct {
 	Time                          time.Time
 	Action, Package, Test, Output string
 	Elapsed                       float64
+	// Command names the command that has printed the event. Two commands can test one package at
+	// the same time.
+	Command string
 }
 
 func (e event) id() string { return e.Package + " " + e.Test }
+
+// running identifies the event's test or package among all that run.
+func (e event) running() string { return e.Command + "\n" + e.id() }
 
 // report turns the events of `go test -json` into text.
 type report struct {
@@ -35,7 +41,7 @@ type report struct {
 	skips, fails    []string
 	// counts the skips that only mayLeaveOut allows, by package and reason
 	leftOut    map[string]int
-	output     map[string][]string // of the running tests and packages, by id
+	output     map[string][]string // of the running tests and packages, by event.running
 	ended      map[string]event    // the results of tests, without subtests, by id
 	results    []event             // of packages, tests and subtests
 	began      map[string]time.Time
@@ -64,7 +70,7 @@ func (r *report) read(in io.Reader) bool {
 		case "build-output":
 			fmt.Fprint(r.out, e.Output)
 		case "output":
-			r.output[e.id()] = append(r.output[e.id()], e.Output)
+			r.output[e.running()] = append(r.output[e.running()], e.Output)
 		case "pass", "fail", "skip":
 			r.results = append(r.results, e)
 			if e.Test == "" {
@@ -72,7 +78,7 @@ func (r *report) read(in io.Reader) bool {
 			} else {
 				r.endTest(e)
 			}
-			delete(r.output, e.id())
+			delete(r.output, e.running())
 		}
 	}
 	if err := s.Err(); err != nil {
@@ -108,31 +114,32 @@ func (r *report) endPackage(e event) {
 		return
 	}
 	r.hasFailed[e.Package] = true
-	r.fails = append(r.fails, e.id()+said(r.output[e.id()]))
-	fmt.Fprint(r.out, strings.Join(r.output[e.id()], ""))
+	r.fails = append(r.fails, e.id()+said(r.output[e.running()]))
+	fmt.Fprint(r.out, strings.Join(r.output[e.running()], ""))
 	// Report the tests that were still running when the test binary exited. Their output holds the
 	// stack trace.
-	for _, id := range slices.Sorted(maps.Keys(r.output)) {
-		if strings.HasPrefix(id, e.id()) && id != e.id() {
+	for _, key := range slices.Sorted(maps.Keys(r.output)) {
+		if name, isOwn := strings.CutPrefix(key, e.running()); isOwn && name != "" {
+			id := e.id() + name
 			r.hasCrashed = true
-			r.fails = append(r.fails, id+" (never ended)"+said(r.output[id]))
-			fmt.Fprintf(r.out, "FAIL  %s never ended\n%s", id, strings.Join(r.output[id], ""))
-			delete(r.output, id)
+			r.fails = append(r.fails, id+" (never ended)"+said(r.output[key]))
+			fmt.Fprintf(r.out, "FAIL  %s never ended\n%s", id, strings.Join(r.output[key], ""))
+			delete(r.output, key)
 		}
 	}
 }
 
 func (r *report) endTest(e event) {
-	id := e.id()
+	id, output := e.id(), r.output[e.running()]
 	if !strings.Contains(e.Test, "/") {
 		r.ended[id] = e
 	}
-	switch why := reason(r.output[id]); {
+	switch why := reason(output); {
 	case e.Action == "pass":
 		r.passed++
 	case e.Action == "fail":
-		r.fails = append(r.fails, id+said(r.output[id]))
-		fmt.Fprintf(r.out, "FAIL  %s\n%s", id, strings.Join(r.output[id], ""))
+		r.fails = append(r.fails, id+said(output))
+		fmt.Fprintf(r.out, "FAIL  %s\n%s", id, strings.Join(output, ""))
 	case r.allowed.allows(e.Package, e.Test, why):
 		r.skipped++
 		r.skips = append(r.skips, id+saidIndent+why)

@@ -31,6 +31,23 @@ func TestReport(t *testing.T) {
 	}
 }
 
+// TestAFailureSparesAnotherProgramOfItsPackage lets one program crash while a second one runs.
+func TestAFailureSparesAnotherProgramOfItsPackage(t *testing.T) {
+	var events, out strings.Builder
+	for _, c := range [][2]string{
+		{"first", `{"Action":"output","Package":"p","Test":"A","Output":"panic: A\n"}`},
+		{"second", `{"Action":"output","Package":"p","Test":"B","Output":"B goes on\n"}`},
+		{"first", `{"Action":"fail","Package":"p"}`},
+		{"second", `{"Action":"pass","Package":"p","Test":"B"}`},
+	} {
+		if err := (command{name: c[0], argv: []string{"printf", "%s", c[1]}}).run(nil, &events); err != nil {
+			t.Fatal(err)
+		}
+	}
+	(&report{out: &out}).read(strings.NewReader(events.String()))
+	wantIn(t, out.String(), "FAIL  p A never ended\npanic: A\n", "1 passed, 2 failed")
+}
+
 // TestSkips checks that a skip passes only if the list has its package, its name and its reason.
 func TestSkips(t *testing.T) {
 	allowed, err := parseSkips("\ufeff# A comment.\r\n\r\np  A|B/.*  runs in a guest\r\n")

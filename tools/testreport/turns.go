@@ -16,7 +16,7 @@ import (
 // turns are the labels of the tests that CI does not run for every commit.
 var turns = []string{"turn1", "turn2", "turn3"}
 
-// everyTurn labels the tests that stay out of the turn which has the rest of their package.
+// everyTurn labels a test that runs in every turn, although the rest of its package has one.
 const everyTurn = "always"
 
 // These values of the flag -turn are not the number of a turn.
