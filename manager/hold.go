@@ -18,8 +18,8 @@ const (
 	listsTime   = 10 * time.Second // for all nodes together
 )
 
-// awaitCluster waits for a record of the cluster with which isReady is true. It returns false if
-// ctx ends first.
+// awaitCluster waits until isReady returns true. It asks again after each change of the cluster's
+// record. It returns false if ctx ends first.
 func (m *Manager) awaitCluster(ctx context.Context, isReady func(*store.View) bool) bool {
 	w := m.store.Watch(api.Kind_KIND_CLUSTER)
 	defer w.Close()

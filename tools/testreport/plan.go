@@ -43,8 +43,8 @@ var modes = []mode{
 	{"peers", 2, 2, "-short -vet=all", "0"},
 }
 
-// A batch is the tests of one mode and one turn. Batches share no test program, so a program has
-// the same cost whichever turns a run takes.
+// A batch has the tests of one mode and one turn. Each batch starts its own test programs, so their
+// processor times do not depend on the other turns.
 type batch struct {
 	mode
 	turn string // empty for the tests without a turn

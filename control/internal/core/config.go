@@ -124,5 +124,6 @@ type Config struct {
 	Audit AuditConfig
 }
 
-// ErrNoRelay refuses a call that needs a node, if the Config lacks the function that asks it.
+// ErrNoRelay is the answer to a call that must reach a node, when the Config has no function for
+// that.
 var ErrNoRelay = warden.Errorf(warden.CodeUnsupported, "", "this manager cannot ask nodes")
